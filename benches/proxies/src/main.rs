@@ -63,7 +63,7 @@ struct Visitor(Connection);
 impl Client for Visitor {
     async fn ask(&mut self, work: Work, name: &str) -> Result<(), Failure> {
         match work {
-            Work::Write => self.0.ask(work, name).await,
+            Work::Write | Work::Batch => self.0.ask(work, name).await,
             Work::Read => self.0.get("/top_n_scores?consistency=stale").await.map(drop),
         }
     }
@@ -104,7 +104,7 @@ impl Place {
     }
 
     fn processor_time(&self) -> Duration {
-        self.servers.iter().map(Servers::processor_time).sum()
+        self.servers.iter().flat_map(Servers::processor_times).sum()
     }
 
     /// Runs this many clients, and also returns the processor time of all servers.
@@ -119,7 +119,7 @@ impl Place {
         for client in 0..count {
             let to = match work {
                 _ if way != 0 => self.proxies[way],
-                Work::Write => self.leader,
+                Work::Write | Work::Batch => self.leader,
                 Work::Read => self.nodes[client % self.nodes.len()],
             };
             clients.push(Visitor(Connection::open(to).await?));

@@ -73,6 +73,7 @@ impl Client for Connection {
                 self.kv.put(api::PutRequest { key, value }).await?;
             }
             Work::Read => drop(self.kv.range(api::RangeRequest { key }).await?),
+            Work::Batch => return Err("a transaction of etcd has at most 128 operations".into()),
         }
         Ok(())
     }

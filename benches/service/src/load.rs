@@ -15,7 +15,13 @@ pub enum Work {
     Write,
     /// A linearizable read of one name.
     Read,
+    /// A durable write of [`BATCH_SCORES`] scores in one request.
+    Batch,
 }
+
+/// The scores in a batch, and the number of players among whom they are drawn.
+pub const BATCH_SCORES: usize = 1000;
+pub const BATCH_PLAYERS: u64 = 100_000;
 
 /// The number of names to write and read.
 const NAMES: u64 = 1000;

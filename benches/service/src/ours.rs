@@ -6,7 +6,7 @@ use std::path::Path;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
-use crate::load::{Client, Failure, Work};
+use crate::load::{BATCH_PLAYERS, BATCH_SCORES, Client, Failure, Work};
 use crate::servers::{Servers, free_addresses, listens};
 
 /// The HTTP addresses of the balancer and the nodes.
@@ -98,17 +98,27 @@ async fn connect(to: SocketAddr) -> Result<TcpStream, Failure> {
     Ok(stream)
 }
 
+fn post(path: &str, json: &str) -> String {
+    format!(
+        "POST {path} HTTP/1.1\r\nhost: bench\r\ncontent-type: application/json\r\n\
+         content-length: {}\r\n\r\n{json}",
+        json.len()
+    )
+}
+
+fn batch() -> String {
+    let score = |_| {
+        let (player, score) = (fastrand::u64(..BATCH_PLAYERS), fastrand::u32(1..100));
+        format!("{{\"player\":\"player-{player:09}\",\"score\":{score}}}")
+    };
+    format!("{{\"scores\":[{}]}}", (0..BATCH_SCORES).map(score).collect::<Vec<_>>().join(","))
+}
+
 impl Client for Connection {
     async fn ask(&mut self, work: Work, name: &str) -> Result<(), Failure> {
         let request = match work {
-            Work::Write => {
-                let body = format!("{{\"player\":\"{name}\",\"score\":1}}");
-                format!(
-                    "POST /add_vote HTTP/1.1\r\nhost: bench\r\ncontent-type: application/json\r\n\
-                     content-length: {}\r\n\r\n{body}",
-                    body.len()
-                )
-            }
+            Work::Write => post("/add_vote", &format!("{{\"player\":\"{name}\",\"score\":1}}")),
+            Work::Batch => post("/v1/boards/default/scores", &batch()),
             Work::Read => {
                 format!("GET /player_rankings?player={name} HTTP/1.1\r\nhost: bench\r\n\r\n")
             }

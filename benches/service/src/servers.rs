@@ -44,10 +44,10 @@ impl Servers {
         Ok(())
     }
 
-    /// The total processor time of all processes.
-    pub fn processor_time(&self) -> Duration {
+    /// The processor time of each process, in the order of their starts.
+    pub fn processor_times(&self) -> Vec<Duration> {
         let ids = self.children.iter().filter_map(|(_, child)| child.id());
-        ids.map(|id| processor_time(id).unwrap_or_default()).sum()
+        ids.map(|id| processor_time(id).unwrap_or_default()).collect()
     }
 
     /// The resident memory of each process in MiB.
