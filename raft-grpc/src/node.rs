@@ -34,7 +34,7 @@ use crate::links::network::{Network, listen};
 use crate::orders::Orders;
 use crate::requests::Requests;
 use crate::security::Security;
-use crate::telemetry::meters::Doors;
+use crate::telemetry::meters::{Doors, apply_seconds};
 use crate::telemetry::status::{Published, Publisher};
 
 /// The background task of a node. Dropping it does not stop the node.
@@ -274,13 +274,7 @@ impl Recovered {
             is_alone,
             stopped: stopped.clone(),
         };
-        // Adds the group to the program's log lines.
-        let span = match is_alone {
-            true => Span::none(),
-            false => tracing::info_span!("group", number = group.0),
-        };
-        let driver = tokio::spawn(driver.run().instrument(span));
-        let life = tokio::spawn(ending.supervise(driver));
+        let life = ending.spawn(driver);
         let shared = Shared {
             time: Arc::clone(&network.links.time),
             machine,
@@ -339,7 +333,13 @@ impl<S: StateMachine> Stages<S> {
         let machine = Arc::new(RwLock::new(machine));
         let (id, pace) = (config.id, config.snapshot_bytes_per_second_max);
         let can_sync = machine.read().is_ok_and(|machine| machine.state.sync().is_some());
-        let applier = Applier { id, machine: Arc::clone(&machine), applied, news: news.clone() };
+        let applier = Applier {
+            id,
+            machine: Arc::clone(&machine),
+            applied,
+            news: news.clone(),
+            seconds: apply_seconds(),
+        };
         let apply = applier.spawn().map_err(StartError::Thread)?;
         let snapshots = Snapshots::start(id, store.clone(), news.clone(), pace);
         let snapshots = snapshots.map_err(StartError::Thread)?;
@@ -454,6 +454,17 @@ struct Ending {
 }
 
 impl Ending {
+    /// Starts the driver and its supervisor. Not generic, so that both are compiled only once.
+    fn spawn(self, driver: Driver) -> JoinHandle<Result<(), Fatal>> {
+        // Adds the group to the program's log lines.
+        let span = match self.is_alone {
+            true => Span::none(),
+            false => tracing::info_span!("group", number = self.group.0),
+        };
+        let driver = tokio::spawn(driver.run().instrument(span));
+        tokio::spawn(self.supervise(driver))
+    }
+
     /// Waits for the driver, which ends when it has drained, and then stops the rest.
     async fn supervise(self, driver: JoinHandle<Result<(), Fatal>>) -> Result<(), Fatal> {
         // Callers that wait for the end must be released even if this task is dropped.

@@ -50,6 +50,17 @@ pub trait StateMachine: Send + Sync + Sized + 'static {
         true
     }
 
+    /// Whether applying this command takes only microseconds, and neither that nor
+    /// [`end_batch`](StateMachine::end_batch) ever blocks. By default no command is quick.
+    ///
+    /// A node may apply up to a few hundred quick commands on the async runtime, because waking
+    /// the thread of the state machine would take longer than they do. A slow command there delays
+    /// heartbeats.
+    fn is_quick(command: &[u8]) -> bool {
+        let _ = command;
+        false
+    }
+
     /// Captures the whole current state, for [`restore`](StateMachine::restore) to read.
     ///
     /// The node applies nothing until this returns, so it must be quick: clone only what is cheap

@@ -1,15 +1,19 @@
-//! The apply thread, which owns write access to the state machine. It applies committed entries and
-//! answers their proposers. Because it is a separate thread, it can wait for readers without
-//! delaying anything else.
+//! The apply thread: it applies committed entries and answers their proposers. Because it is a
+//! separate thread, it can wait for readers without delaying anything else.
+//!
+//! While the thread is idle and nobody reads, the driver applies [quick](StateMachine::is_quick)
+//! commands itself, which saves two context switches for each batch.
 
 use std::collections::VecDeque;
 use std::io;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, PoisonError, RwLock, mpsc};
+use std::sync::{Arc, PoisonError, RwLock, RwLockWriteGuard, Weak, mpsc};
 use std::thread::JoinHandle;
 use std::time::Instant;
 
 use bytes::Bytes;
+use metrics::Histogram;
 use raft_core::{Entry, LogIndex, LogPosition, NodeId, Payload, Snapshot};
 use raft_state_machine::{AppliedEntry, RESPONSE_BYTES_MAX, StateMachine};
 use raft_wal::SnapshotStore;
@@ -20,10 +24,12 @@ use crate::driver::pending::Applied;
 use crate::driver::pending::{Answer, Waiter};
 use crate::driver::saved_state::{self, Captured};
 use crate::error::{Fatal, Unknown};
-use crate::telemetry::meters::apply_seconds;
 
 /// After this many entries the thread releases the lock, so that readers get access.
 const ENTRIES_PER_LOCK: usize = 512;
+
+/// The most entries that the driver applies itself in one turn.
+const QUICK_ENTRIES_MAX: usize = 256;
 
 /// The state machine and the last entry that it reflects. Both change together.
 #[derive(Debug)]
@@ -54,6 +60,14 @@ enum Job {
     Restore(Snapshot, SnapshotStore),
     /// Captures the current state for a snapshot.
     Capture,
+    /// Reports the error of a batch that the driver has applied, and ends the thread.
+    Fail(Fatal),
+}
+
+/// The driver's access to a state machine of any type.
+trait ApplyQuick: Send + Sync {
+    /// Applies the batch if that takes only a moment. Returns what is left to do for the thread.
+    fn apply_quick(&self, batch: Batch) -> Option<Job>;
 }
 
 /// The job queue of the apply thread.
@@ -67,12 +81,23 @@ pub(crate) struct ApplyQueue {
     stopping: Arc<AtomicBool>,
     /// How many queued batches have somebody who waits for them.
     awaited: Arc<AtomicUsize>,
+    /// The number of jobs that the state does not reflect yet: queued, running, skipped or failed.
+    unfinished: Arc<AtomicUsize>,
+    /// Weak, so that the applier's channels close when the thread ends.
+    applier: Weak<dyn ApplyQuick>,
 }
 
 impl ApplyQueue {
     pub(crate) fn push(&self, entries: Vec<Entry>, waiters: VecDeque<(LogIndex, Waiter)>) {
-        self.awaited.fetch_add(usize::from(!waiters.is_empty()), Ordering::Relaxed);
-        self.send(Job::Apply(Batch { entries, waiters }));
+        let batch = Batch { entries, waiters };
+        let is_idle = self.unfinished.load(Ordering::Acquire) == 0;
+        let job = match self.applier.upgrade() {
+            Some(applier) if is_idle => applier.apply_quick(batch),
+            _ => Some(Job::Apply(batch)),
+        };
+        if let Some(job) = job {
+            self.send(job);
+        }
     }
 
     /// Replaces the state by that of this snapshot from the store. Later entries continue from
@@ -87,6 +112,10 @@ impl ApplyQueue {
     }
 
     fn send(&self, job: Job) {
+        if let Job::Apply(batch) = &job {
+            self.awaited.fetch_add(usize::from(!batch.waiters.is_empty()), Ordering::Relaxed);
+        }
+        self.unfinished.fetch_add(1, Ordering::Relaxed);
         // If the thread has panicked, the driver notices that `applied` is closed, and dropping the
         // job here tells its waiters.
         let _ = self.jobs.send(job);
@@ -96,7 +125,7 @@ impl ApplyQueue {
     /// Skips what may take long and the next start does anyway: later entries, and the restore of a
     /// snapshot. Blocks.
     pub(crate) fn close(self) {
-        let Self { jobs, thread, stopping, awaited: _ } = self;
+        let Self { jobs, thread, stopping, .. } = self;
         stopping.store(true, Ordering::Release); // Shows all of `awaited`.
         drop(jobs);
         let _ = thread.join(); // `applied` has already reported a panic.
@@ -110,6 +139,30 @@ pub(crate) struct Applier<S> {
     /// Publishes the last applied index; closed when the thread ends, also by a panic.
     pub(crate) applied: watch::Sender<LogIndex>,
     pub(crate) news: NewsSender,
+    pub(crate) seconds: Histogram,
+}
+
+impl<S: StateMachine> ApplyQuick for Applier<S> {
+    fn apply_quick(&self, batch: Batch) -> Option<Job> {
+        let is_quick =
+            |entry: &Entry| matches!(&entry.payload, Payload::Command(it) if S::is_quick(it));
+        let apply = || {
+            if batch.entries.len() <= QUICK_ENTRIES_MAX
+                && batch.entries.iter().all(is_quick)
+                && let Ok(machine) = self.machine.try_write()
+                && batch.entries.first().is_some_and(|first| first.index > machine.applied.index)
+            {
+                let (Batch { entries, mut waiters }, begin) = (batch, Instant::now());
+                let done =
+                    apply_locked(machine, &mut entries.into_iter(), &mut waiters, &self.applied);
+                self.seconds.record(begin.elapsed());
+                return done.err().map(Job::Fail);
+            }
+            Some(Job::Apply(batch))
+        };
+        catch_unwind(AssertUnwindSafe(apply))
+            .unwrap_or(Some(Job::Fail(Fatal::StateMachinePanicked)))
+    }
 }
 
 impl<S: StateMachine> Applier<S> {
@@ -117,54 +170,60 @@ impl<S: StateMachine> Applier<S> {
     pub(crate) fn spawn(self) -> std::io::Result<ApplyQueue> {
         let (jobs, queue) = mpsc::channel();
         let thread = std::thread::Builder::new().name(format!("apply-{}", self.id));
-        let apply_seconds = apply_seconds();
-        let stopping = Arc::new(AtomicBool::new(false));
-        let stops = Arc::clone(&stopping);
-        let awaited = Arc::new(AtomicUsize::new(0));
-        let still_awaited = Arc::clone(&awaited);
+        let stopping = Arc::<AtomicBool>::default();
+        let [awaited, unfinished] = <[Arc<AtomicUsize>; 2]>::default();
+        let shared = (Arc::clone(&stopping), Arc::clone(&awaited), Arc::clone(&unfinished));
+        let this = Arc::new(self);
+        let applier = Arc::downgrade(&this);
         let thread = thread.spawn(move || {
-            // A restore or some entries were skipped, so the later ones cannot be applied before the
-            // next restore.
-            let mut is_behind = false;
-            for job in &queue {
-                if let Job::Apply(batch) = &job {
-                    let is_awaited = usize::from(!batch.waiters.is_empty());
-                    still_awaited.fetch_sub(is_awaited, Ordering::Relaxed);
-                }
-                match job {
-                    // If nobody waits for them or for later ones, the next start applies them.
-                    Job::Apply(batch)
-                        if is_behind
-                            || batch.waiters.is_empty()
-                                && stops.load(Ordering::Acquire)
-                                && still_awaited.load(Ordering::Relaxed) == 0 =>
-                    {
-                        is_behind = true;
-                        batch.leave_out();
-                    }
-                    Job::Apply(batch) => {
-                        let begin = Instant::now();
-                        if let Err(fatal) = apply_batch(&self.machine, batch, &self.applied) {
-                            return self.fail(fatal);
-                        }
-                        apply_seconds.record(begin.elapsed());
-                    }
-                    Job::Capture => self.capture(),
-                    Job::Restore(snapshot, store) => {
-                        match self.restore(&snapshot, &store, &stops) {
-                            Ok(restored) => is_behind = !restored,
-                            Err(fatal) => return self.fail(fatal),
-                        }
-                    }
-                }
+            let (stopping, awaited, unfinished) = shared;
+            if let Err(fatal) = this.run(&queue, &stopping, &awaited, &unfinished) {
+                let _ = this.news.blocking_send(News::Failed(fatal)); // The driver may have ended.
             }
         })?;
-        Ok(ApplyQueue { jobs, thread, stopping, awaited })
+        Ok(ApplyQueue { jobs, thread, stopping, awaited, unfinished, applier })
     }
 
-    /// Reports the error. The thread ends after it.
-    fn fail(&self, fatal: Fatal) {
-        let _ = self.news.blocking_send(News::Failed(fatal));
+    /// Does all jobs, until the queue is closed or one fails.
+    fn run(
+        &self,
+        queue: &mpsc::Receiver<Job>,
+        stopping: &AtomicBool,
+        awaited: &AtomicUsize,
+        unfinished: &AtomicUsize,
+    ) -> Result<(), Fatal> {
+        // A restore or some entries were skipped, so the later ones cannot be applied before the
+        // next restore.
+        let mut is_behind = false;
+        let mut taken = 0;
+        for job in queue {
+            taken += 1;
+            match job {
+                Job::Apply(batch) => {
+                    awaited.fetch_sub(usize::from(!batch.waiters.is_empty()), Ordering::Relaxed);
+                    // If nobody waits for them or for later ones, the next start applies them.
+                    is_behind |= batch.waiters.is_empty()
+                        && stopping.load(Ordering::Acquire)
+                        && awaited.load(Ordering::Relaxed) == 0;
+                    if is_behind {
+                        batch.leave_out();
+                    } else {
+                        let begin = Instant::now();
+                        apply_batch(&self.machine, batch, &self.applied)?;
+                        self.seconds.record(begin.elapsed());
+                    }
+                }
+                Job::Capture => self.capture(),
+                Job::Restore(snapshot, store) => {
+                    is_behind = !self.restore(&snapshot, &store, stopping)?;
+                }
+                Job::Fail(fatal) => return Err(fatal),
+            }
+            if !is_behind {
+                unfinished.fetch_sub(std::mem::take(&mut taken), Ordering::Release);
+            }
+        }
+        Ok(())
     }
 
     fn position(&self) -> LogPosition {
@@ -185,7 +244,7 @@ impl<S: StateMachine> Applier<S> {
         &self,
         snapshot: &Snapshot,
         store: &SnapshotStore,
-        stopping: &Arc<AtomicBool>,
+        stopping: &AtomicBool,
     ) -> Result<bool, Fatal> {
         let applied = snapshot.base.position;
         let saved = self.position();
@@ -267,7 +326,6 @@ fn apply_batch<S: StateMachine>(
 ) -> Result<(), Fatal> {
     let Batch { entries, mut waiters } = batch;
     let saved = machine.read().unwrap_or_else(PoisonError::into_inner).applied;
-    let mut answers = Vec::with_capacity(waiters.len().min(ENTRIES_PER_LOCK));
     let new = entries.partition_point(|entry| entry.index <= saved.index);
     for entry in &entries[..new] {
         // The state machine had this entry on its own disk when the node started.
@@ -276,36 +334,45 @@ fn apply_batch<S: StateMachine>(
     }
     let mut entries = entries.into_iter().skip(new).peekable();
     while entries.peek().is_some() {
-        let mut machine = machine.write().unwrap_or_else(PoisonError::into_inner);
-        let mut unknown = None;
-        for entry in entries.by_ref().take(ENTRIES_PER_LOCK) {
-            let position = entry.position();
-            if matches!(&entry.payload, Payload::Command(command) if !S::knows(command)) {
-                unknown = Some(position);
-                break;
-            }
-            let response = apply_entry(&mut machine.state, entry);
-            machine.applied = position;
-            if waiters.front().is_some_and(|(index, _)| *index == position.index)
-                && let Some((_, waiter)) = waiters.pop_front()
-            {
-                answers.push((waiter, answer(position, response)));
-            }
-        }
-        let now = machine.applied;
-        machine.state.end_batch(now).map_err(Fatal::State)?;
-        drop(machine);
-        // A caller may read from this node as soon as it gets its answer, so the state must be
-        // visible first.
-        applied.send_replace(now.index);
-        for (waiter, answer) in answers.drain(..) {
-            waiter.answer(answer);
-        }
-        if let Some(position) = unknown {
-            return Err(Fatal::UnknownCommand { position });
-        }
+        let machine = machine.write().unwrap_or_else(PoisonError::into_inner);
+        apply_locked(machine, &mut entries.by_ref().take(ENTRIES_PER_LOCK), &mut waiters, applied)?;
     }
     Ok(())
+}
+
+/// Applies the entries, releases the lock, and answers their proposers.
+fn apply_locked<S: StateMachine>(
+    mut machine: RwLockWriteGuard<'_, Machine<S>>,
+    entries: &mut dyn Iterator<Item = Entry>,
+    waiters: &mut VecDeque<(LogIndex, Waiter)>,
+    applied: &watch::Sender<LogIndex>,
+) -> Result<(), Fatal> {
+    let mut answers = Vec::with_capacity(waiters.len().min(ENTRIES_PER_LOCK));
+    let mut unknown = None;
+    for entry in entries {
+        let position = entry.position();
+        if matches!(&entry.payload, Payload::Command(command) if !S::knows(command)) {
+            unknown = Some(position);
+            break;
+        }
+        let response = apply_entry(&mut machine.state, entry);
+        machine.applied = position;
+        if waiters.front().is_some_and(|(index, _)| *index == position.index)
+            && let Some((_, waiter)) = waiters.pop_front()
+        {
+            answers.push((waiter, answer(position, response)));
+        }
+    }
+    let now = machine.applied;
+    machine.state.end_batch(now).map_err(Fatal::State)?;
+    drop(machine);
+    // A caller may read from this node as soon as it gets its answer, so the state must be
+    // visible first.
+    applied.send_replace(now.index);
+    for (waiter, answer) in answers {
+        waiter.answer(answer);
+    }
+    unknown.map_or(Ok(()), |position| Err(Fatal::UnknownCommand { position }))
 }
 
 /// Checks that the state on disk, as of `saved`, can be from the log with this earlier entry.

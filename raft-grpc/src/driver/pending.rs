@@ -271,7 +271,7 @@ impl PendingProposals {
     /// Removes and returns the waiters of these committed entries, in order. A waiter for another
     /// entry at the same index gets the answer that its command was superseded.
     pub(crate) fn take_committed(&mut self, entries: &[Entry]) -> VecDeque<(LogIndex, Waiter)> {
-        let mut taken = VecDeque::new();
+        let mut taken = VecDeque::with_capacity(entries.len().min(self.waiting.len()));
         let (Some(first), Some(last)) = (entries.first(), entries.last()) else {
             return taken;
         };

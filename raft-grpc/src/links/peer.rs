@@ -8,6 +8,7 @@
 
 mod bulk;
 mod lane;
+mod linger;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -410,7 +411,11 @@ impl LinkTask {
             };
             let (room, first) = unless_ended(&mut replies, next).await??;
             let content = match first {
-                Some(first) => Request::Frame(self.fill_frame(first)),
+                Some(first) => {
+                    let envelopes = self.with_waiting([first]);
+                    let applied = self.groups.applied(&envelopes);
+                    Request::Frame(wire::Frame { envelopes, clock_ms: wall_clock().0, applied })
+                }
                 None => {
                     let members = self.identity.book.to_wire();
                     Request::Addresses(wire::Addresses { members })
@@ -453,19 +458,16 @@ impl LinkTask {
         checked.map_err(LinkError::Refused)
     }
 
-    /// Fills a frame with all waiting messages, up to the limit.
-    fn fill_frame(&mut self, first: Envelope) -> wire::Frame {
-        let mut envelopes = Vec::new();
-        let mut bytes = 0;
-        let mut next = Some(first);
-        while let Some(envelope) = next {
+    /// These messages and all that wait, up to the limit of a frame.
+    fn with_waiting(&mut self, taken: impl IntoIterator<Item = Envelope>) -> Vec<wire::Envelope> {
+        let (mut taken, mut envelopes, mut bytes) = (taken.into_iter(), Vec::new(), 0);
+        while let Some(envelope) =
+            taken.next().or_else(|| (bytes < FRAME_BYTES_TARGET).then(|| self.queue.try_recv())?)
+        {
             bytes += envelope.size_bytes();
             envelopes.push(envelope.into());
-            let full = bytes >= FRAME_BYTES_TARGET;
-            next = if full { None } else { self.queue.try_recv() };
         }
-        let applied = self.groups.applied(&envelopes);
-        wire::Frame { envelopes, clock_ms: wall_clock().0, applied }
+        envelopes
     }
 
     /// Drops messages that waited for a lost connection: they are outdated.

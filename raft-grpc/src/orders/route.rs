@@ -6,6 +6,7 @@
 
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use raft_core::{GroupId, NodeId};
 use tokio::time::{Instant, timeout_at};
 use tonic::{Code, Status};
@@ -32,7 +33,20 @@ impl From<Nobody> for OrderError {
 }
 
 /// Sends the request to the leader, whichever node that is, and returns the result.
-pub(crate) async fn to_leader(
+///
+/// Boxed, so that the gRPC client is compiled here once, and not again in each crate that calls this.
+#[inline(never)]
+pub(crate) fn to_leader<'a>(
+    requests: &'a Requests,
+    orders: &'a Orders,
+    identity: &'a Identity,
+    wanted: &'a Wanted,
+    deadline: Instant,
+) -> BoxFuture<'a, Result<Done, OrderError>> {
+    Box::pin(find_and_ask(requests, orders, identity, wanted, deadline))
+}
+
+async fn find_and_ask(
     requests: &Requests,
     orders: &Orders,
     identity: &Identity,

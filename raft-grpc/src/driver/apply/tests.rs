@@ -63,13 +63,25 @@ fn who_is_answered_finds_it_applied() {
     assert!(answered.poll(&mut Context::from_waker(&waker)).is_ready());
     assert_eq!(*watcher.seen.lock().unwrap(), [LogIndex(2)]);
 }
-/// Stores the index of the last entry or snapshot.
+
+/// Stores the index of the last entry or snapshot, and responds with where it runs.
 struct Last(u64);
 
 impl StateMachine for Last {
     fn apply(&mut self, entry: &AppliedEntry) -> Bytes {
-        self.0 = entry.position.index.0;
-        Bytes::new()
+        assert_ne!(entry.command, "panic");
+        assert_eq!(entry.position.index.0, self.0 + 1, "entries come in order");
+        self.0 += 1;
+        let is_on_thread = std::thread::current().name() == Some("apply-n1");
+        Bytes::from(if is_on_thread { "thread" } else { "driver" })
+    }
+
+    fn knows(command: &[u8]) -> bool {
+        command != b"unknown"
+    }
+
+    fn is_quick(command: &[u8]) -> bool {
+        command != b"slow"
     }
 
     fn snapshot(&self) -> Capture {
@@ -128,8 +140,55 @@ fn applier() -> (ApplyQueue, Machines, Ends) {
     let (applied, of_applied) = watch::channel(LogIndex(0));
     let (news, told) = crate::driver::news::news();
     let id = NodeId::new(1).unwrap();
-    let applier = Applier { id, machine: Arc::clone(&machine), applied, news };
+    let applier =
+        Applier { id, machine: Arc::clone(&machine), applied, news, seconds: Histogram::noop() };
     (applier.spawn().unwrap(), machine, (of_applied, told))
+}
+
+fn push(queue: &ApplyQueue, index: u64, command: &'static str) -> oneshot::Receiver<Answer> {
+    let (answer, answered) = oneshot::channel();
+    let waiter = Waiter::Local { answer, claimed: Arc::new(AtomicBool::new(true)) };
+    let entry = Entry { payload: Payload::Command(command.into()), ..entry(index) };
+    queue.push(vec![entry], VecDeque::from([(LogIndex(index), waiter)]));
+    answered
+}
+
+#[test]
+fn the_driver_applies_quick_commands_but_waits_for_no_reader_and_overtakes_nothing() {
+    let (queue, machine, _ends) = applier();
+    let place =
+        |answer: oneshot::Receiver<Answer>| answer.blocking_recv().unwrap().unwrap().response;
+    assert_eq!(place(push(&queue, 1, "quick")), "driver");
+    let reader = machine.read().unwrap();
+    let delayed = push(&queue, 2, "quick");
+    drop(reader);
+    assert_eq!(place(delayed), "thread");
+    for index in (3..1001).step_by(2) {
+        let (slow, quick) = (push(&queue, index, "slow"), push(&queue, index + 1, "quick"));
+        assert_eq!(place(slow), "thread");
+        assert!(quick.blocking_recv().unwrap().is_ok());
+    }
+    let begin = Instant::now();
+    while queue.unfinished.load(Ordering::Acquire) > 0 {
+        assert!(begin.elapsed().as_secs() < 60, "the thread becomes idle");
+        std::thread::yield_now();
+    }
+    assert_eq!(place(push(&queue, 1001, "quick")), "driver");
+}
+
+#[tokio::test]
+async fn a_quick_command_that_fails_stops_the_node_and_nothing_is_applied_after_it() {
+    for command in ["panic", "unknown"] {
+        let (queue, _machine, (mut applied, mut news)) = applier();
+        assert!(push(&queue, 1, command).await.is_err());
+        assert!(push(&queue, 1, "quick").await.is_err());
+        assert!(matches!(
+            (command, news.recv().await),
+            ("panic", Some(News::Failed(Fatal::StateMachinePanicked)))
+                | ("unknown", Some(News::Failed(Fatal::UnknownCommand { .. })))
+        ));
+        assert!(applied.wait_for(|index| index.0 > 0).await.is_err());
+    }
 }
 
 /// The node receives two newer snapshots before it restores the first one. The store keeps only
@@ -142,11 +201,12 @@ async fn a_snapshot_that_has_made_way_for_newer_ones_is_left_out_with_what_follo
     for snapshot in snapshots {
         let next = snapshot.index().0 + 1;
         queue.restore(snapshot, store.clone());
-        let (answer, answered) = oneshot::channel();
-        let waiter = Waiter::Local { answer, claimed: Arc::new(AtomicBool::new(true)) };
-        queue.push(vec![entry(next)], VecDeque::from([(LogIndex(next), waiter)]));
-        let answer = answered.await.unwrap();
+        let answer = push(&queue, next, "quick").await.unwrap();
         assert_eq!(answer.is_ok(), next == 31, "{next}: {answer:?}");
+        if next != 31 {
+            let later = push(&queue, next + 1, "quick").await.unwrap();
+            assert!(later.is_err(), "the queue is empty, but the state is still behind");
+        }
     }
     applied.wait_for(|index| *index == LogIndex(31)).await.unwrap();
     assert_eq!(machine.read().unwrap().state.0, 31);

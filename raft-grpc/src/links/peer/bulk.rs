@@ -6,6 +6,7 @@ use std::time::Duration;
 use raft_core::Envelope;
 use tokio_util::sync::CancellationToken;
 
+use super::linger::Linger;
 use super::{LinkTask, Request, request, unless_ended};
 use crate::links::connect::{BULK_KEEPALIVE_TIMEOUT, LinkError};
 use crate::links::wire;
@@ -38,15 +39,20 @@ impl LinkTask {
     async fn connect_and_send_entries(&mut self) -> Result<std::convert::Infallible, LinkError> {
         let (requests, mut replies) = self.connect(BULK_KEEPALIVE_TIMEOUT).await?;
         self.backoff.reset();
+        let mut linger = Linger::default();
         loop {
             // A message leaves the queue only when the stream has space for it.
             let next = async {
                 let room = requests.reserve().await.map_err(|_| LinkError::Closed)?;
-                Ok::<_, LinkError>((room, self.queue.recv().await.ok_or(LinkError::Closed)?))
+                Ok::<_, LinkError>((
+                    room,
+                    linger.next(&mut self.queue).await.ok_or(LinkError::Closed)?,
+                ))
             };
-            let (room, first) = unless_ended(&mut replies, next).await??;
+            let (room, (notice, first)) = unless_ended(&mut replies, next).await??;
             // The frame may take long to arrive, so it has no clock.
-            let frame = wire::Frame { clock_ms: 0, applied: Vec::new(), ..self.fill_frame(first) };
+            let envelopes = self.with_waiting(notice.into_iter().chain([first]));
+            let frame = wire::Frame { envelopes, ..wire::Frame::default() };
             room.send(request(Request::Frame(frame)));
         }
     }

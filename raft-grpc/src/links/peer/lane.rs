@@ -44,14 +44,14 @@ impl Heartbeats {
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use raft_core::{
         Entries, Entry, Incarnation, LogIndex, LogPosition, NodeId, Payload, Timestamp,
     };
 
     use super::*;
 
-    fn append(group: u64, round: u64, entries: u64) -> Envelope {
+    pub(crate) fn append(group: u64, round: u64, entries: u64) -> Envelope {
         let entry = |index| Entry {
             index: LogIndex(index),
             term: Term(1),
