@@ -15,6 +15,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand, ValueEnum};
+use futures_util::future::LocalBoxFuture;
 use raft_grpc::{Fatal, StartError};
 use tracing_subscriber::EnvFilter;
 
@@ -29,7 +30,6 @@ use crate::commands::{
 use crate::edge::protection::{self, KeyArgs};
 use crate::exit::{BAD_USAGE, DISK_FAILURE, FAILED, Failure, REFUSED_FOR_SAFETY};
 use crate::node::{self, NodeArgs, NodeError};
-use crate::threads::Threads;
 
 mod config_file;
 mod generated;
@@ -227,14 +227,13 @@ fn run(args: &[OsString], launcher: Option<PathBuf>) -> ExitCode {
         Command::Backup(_) => open_files::allow_for(0), // It may open all files of a long log.
         _ => {}
     }
-    let mut runtime = tokio::runtime::Builder::new_multi_thread();
-    let threads = match &cli.command {
-        Command::Node(args) => args.threads,
-        Command::Balancer(args) => args.threads,
-        _ => Threads { threads: Some(1) },
+    let runtime = match &cli.command {
+        Command::Node(args) => args.threads.runtime(),
+        Command::Balancer(args) => args.threads.runtime(),
+        // A command blocks on files and the terminal, and its connections must go on meanwhile.
+        _ => tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build(),
     };
-    runtime.worker_threads(threads.count()).enable_all();
-    let runtime = match runtime.build() {
+    let runtime = match runtime {
         Ok(runtime) => runtime,
         Err(error) => return failed(FAILED, &format!("cannot start the runtime: {error}"), &cli),
     };
@@ -295,32 +294,37 @@ fn parse(args: &[OsString]) -> Result<Cli, clap::Error> {
     Cli::from_arg_matches(&matches)
 }
 
-async fn obey(cli: &Cli) -> Result<(), Failure> {
+/// The future of the command. Boxed, because one function with all of them takes long to compile.
+fn obey(cli: &Cli) -> LocalBoxFuture<'_, Result<(), Failure>> {
     match &cli.command {
-        Command::Cluster(args) => cluster::run(args).await,
+        Command::Cluster(args) => Box::pin(cluster::run(args)),
         // These commands may be interrupted at any time.
-        Command::Status(args) => commands::status(args).await,
-        Command::Members(args) => commands::members(args).await,
-        Command::Transfer(args) => commands::transfer(args).await,
-        Command::Snapshot(args) => commands::snapshot(args).await,
-        Command::Backup(args) => commands::backup(args).await,
-        Command::Boards(args) => commands::boards(args).await,
-        Command::Players(args) => commands::players(args).await,
-        Command::Submit(args) => commands::submit(args).await,
-        Command::Import(args) => commands::import(args).await,
-        Command::Export(args) => commands::export(args).await,
-        Command::Top(args) => commands::top(args).await,
-        Command::Rank(args) => commands::rank(args).await,
-        Command::Watch(args) => commands::watch(args).await,
-        Command::Bench(args) => commands::bench(args).await,
-        Command::Node(args) => Ok(node::run(NodeArgs::clone(args), shutdown(cli)?).await?),
-        Command::Balancer(args) => Ok(balancer::run(args.clone(), shutdown(cli)?).await?),
+        Command::Status(args) => Box::pin(commands::status(args)),
+        Command::Members(args) => Box::pin(commands::members(args)),
+        Command::Transfer(args) => Box::pin(commands::transfer(args)),
+        Command::Snapshot(args) => Box::pin(commands::snapshot(args)),
+        Command::Backup(args) => Box::pin(commands::backup(args)),
+        Command::Boards(args) => Box::pin(commands::boards(args)),
+        Command::Players(args) => Box::pin(commands::players(args)),
+        Command::Submit(args) => Box::pin(commands::submit(args)),
+        Command::Import(args) => Box::pin(commands::import(args)),
+        Command::Export(args) => Box::pin(commands::export(args)),
+        Command::Top(args) => Box::pin(commands::top(args)),
+        Command::Rank(args) => Box::pin(commands::rank(args)),
+        Command::Watch(args) => Box::pin(commands::watch(args)),
+        Command::Bench(args) => Box::pin(commands::bench(args)),
+        Command::Node(args) => {
+            Box::pin(async { Ok(node::run(NodeArgs::clone(args), shutdown(cli)?).await?) })
+        }
+        Command::Balancer(args) => {
+            Box::pin(async { Ok(balancer::run(args.clone(), shutdown(cli)?).await?) })
+        }
         // `run_alone` has run these.
         Command::Log(_)
         | Command::Certs(_)
         | Command::Key(_)
         | Command::Completions(_)
-        | Command::Man(_) => Ok(()),
+        | Command::Man(_) => Box::pin(async { Ok(()) }),
     }
 }
 

@@ -1,10 +1,12 @@
 //! The edge: connections and protection, shared by nodes and the balancer. It depends on neither.
 
 pub(crate) mod address;
+pub(crate) mod body;
 pub(crate) mod byte_size;
 pub(crate) mod connection;
 pub(crate) mod connector;
 pub(crate) mod duration;
+pub(crate) mod headers;
 pub(crate) mod problem;
 pub mod protection;
 pub(crate) mod recorder;

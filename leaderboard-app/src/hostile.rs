@@ -12,8 +12,6 @@ use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
-use axum::body::Body;
-use axum::response::Response;
 use http::header::CONTENT_TYPE;
 use http::{Request, StatusCode};
 use http_body_util::BodyExt as _;
@@ -23,6 +21,7 @@ use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
+use crate::edge::body::{Body, Response};
 use crate::edge::connection::exchange::Exchange;
 use crate::edge::connection::stream::ClientStream;
 use crate::{balancer, rest};

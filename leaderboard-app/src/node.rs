@@ -198,16 +198,16 @@ impl Node {
                 std::future::pending::<()>().await;
             }
         };
-        let rest = Rest::new(Arc::clone(&api), Arc::clone(&guard));
+        let rest = Arc::new(Rest::new(Arc::clone(&api), Arc::clone(&guard)));
         let drain = watch::Sender::new(false);
-        let for_trunks = rest.clone();
+        let for_trunks = Arc::clone(&rest);
         let answer = move |request, peer| {
-            let mut rest = for_trunks.clone();
+            let rest = Arc::clone(&for_trunks);
             async move { rest.answer(request, peer).await }
         };
         let trunk_server = TrunkServer::new(answer, head_timeout, drain.subscribe());
         let client = move |peer: SocketAddr| {
-            let (rest, trunk_server) = (rest.clone(), trunk_server.clone());
+            let (rest, trunk_server) = (Arc::clone(&rest), trunk_server.clone());
             door::Client { rest, trunk_server, peer: peer.ip() }
         };
         let serving = tokio::spawn(server::serve(listener, guard, limits, client, drain, stop));

@@ -10,22 +10,21 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use ::metrics::Counter;
-use axum::Router;
-use axum::body::Body;
-use axum::extract::Request;
-use axum::response::{IntoResponse as _, Response};
-use http::header::{AUTHORIZATION, CACHE_CONTROL, CONTENT_TYPE, X_CONTENT_TYPE_OPTIONS};
+use http::header::{ALLOW, AUTHORIZATION, CACHE_CONTROL, CONTENT_TYPE, X_CONTENT_TYPE_OPTIONS};
 use http::{HeaderName, HeaderValue, Method, StatusCode};
 use leaderboard_app_state::leaderboard::Leaderboard;
 use raft_grpc::{LogPosition, NodeId, RaftHandle};
 use serde::Serialize;
 use tokio::sync::{Semaphore, watch};
-use tower_service::Service as _;
 use tracing::{Instrument as _, debug, debug_span};
 
+use crate::edge::body::{Body, Request, Response};
 use crate::edge::connection::framing::Refusal;
-use crate::edge::protection::{Guard, Scope};
-use crate::edge::request_id::{self, REQUEST_ID};
+use crate::edge::headers::{
+    CONSISTENCY, IDEMPOTENCY_REPLAYED, RAFT_INDEX, RAFT_LEADER, RAFT_NODE, RAFT_TERM, REQUEST_ID,
+};
+use crate::edge::protection::{Guard, Scope, preflight_answer};
+use crate::edge::request_id;
 use crate::node::erasure::Erasure;
 use crate::rest::disk_room::DiskRoom;
 use crate::routes;
@@ -63,18 +62,15 @@ pub(crate) use backup::BACKUPS_MAX;
 pub(crate) use boards::EXPORTS_MAX;
 pub(crate) use events::LISTENERS_MAX;
 pub(crate) use params::whole_number;
-use problem::{Code, Problem};
+use problem::Problem;
 pub(crate) use stream::Streams;
 use wiring::{Meters, Routes};
 
 /// The formats that a `PATCH` may have (RFC 5789 §3.1).
 const ACCEPT_PATCH: HeaderName = HeaderName::from_static("accept-patch");
-const RAFT_INDEX: HeaderName = HeaderName::from_static("raft-index");
-const RAFT_TERM: HeaderName = HeaderName::from_static("raft-term");
-const RAFT_NODE: HeaderName = HeaderName::from_static("raft-node");
-const RAFT_LEADER: HeaderName = HeaderName::from_static("raft-leader");
-const CONSISTENCY: HeaderName = HeaderName::from_static("consistency");
-const IDEMPOTENCY_REPLAYED: HeaderName = HeaderName::from_static("idempotency-replayed");
+
+/// Room for the headers of an answer, so that their map need not grow.
+const USUAL_HEADERS: usize = 12;
 
 /// The state that all handlers share.
 pub(crate) struct Api {
@@ -124,17 +120,16 @@ impl Api {
     }
 }
 
-/// The routes, and what all responses have in common. Cheap to clone, one for each connection.
-#[derive(Clone)]
+/// The routes, and what all responses have in common.
 pub(crate) struct Rest {
     api: Arc<Api>,
-    router: Router,
-    meters: Arc<Meters>,
+    routes: Routes,
+    meters: Meters,
     guard: Arc<Guard>,
 }
 
 /// Maps each route to its handler.
-pub(crate) fn routes() -> Routes {
+fn routes() -> Routes {
     let routes = Routes::new()
         .on(&routes::ADD_VOTE, votes::add_vote)
         .on(&routes::TOP_N_SCORES, rankings::top_n_scores)
@@ -160,12 +155,7 @@ impl Rest {
         // Registers both metrics, so that they are exported before the first event.
         replays().increment(0);
         events::listeners().increment(0.0);
-        let router = routes()
-            .finish()
-            .fallback(unknown_path)
-            .method_not_allowed_fallback(method_not_allowed)
-            .with_state(Arc::clone(&api));
-        Self { api, router, meters: Arc::new(Meters::new()), guard }
+        Self { api, routes: routes(), meters: Meters::new(), guard }
     }
 
     /// Returns a refusal if this client may not open a trunk.
@@ -176,17 +166,16 @@ impl Rest {
     ) -> Option<Response> {
         let admitted = self.guard.admit(peer, request.headers(), TRUNK_SCOPE);
         let denied = Problem::denied(admitted.err()?);
-        Some(problem::finish(denied.into_response(), self.api.raft.leader()))
+        Some(denied.render(self.api.raft.leader()))
     }
 
     /// Refuses a request that can be parsed in more than one way.
     pub(crate) fn refuse(&self, refusal: Refusal) -> Response {
-        let problem = Problem::of_framing(refusal);
-        problem::finish(problem.into_response(), self.api.raft.leader())
+        Problem::of_framing(refusal).render(self.api.raft.leader())
     }
 
     /// Answers one request from `peer`.
-    pub(crate) async fn answer(&mut self, mut request: Request, peer: IpAddr) -> Response {
+    pub(crate) async fn answer(&self, mut request: Request, peer: IpAddr) -> Response {
         let begin = Instant::now();
         let id = request_id::settle(request.headers_mut());
         let (method, path) = (request.method(), request.uri().path());
@@ -200,16 +189,12 @@ impl Rest {
         let admitted = admitted.map_err(Problem::denied);
         let admitted = admitted.and_then(|()| self.check_origin(&request, scope));
         let response = match admitted {
-            _ if visit.only_asks() => StatusCode::NO_CONTENT.into_response(),
-            Ok(()) => {
-                // A router is always ready, and cannot fail.
-                let Ok(response) = self.router.call(request).instrument(span.clone()).await;
-                response
-            }
-            Err(problem) => problem.into_response(),
+            _ if visit.only_asks() => Ok(preflight_answer()),
+            Ok(()) => self.routes.answer(&self.api, route, request).instrument(span.clone()).await,
+            Err(problem) => Err(problem),
         };
         let leader = self.api.raft.leader();
-        let mut response = problem::finish(response, leader);
+        let mut response = response.unwrap_or_else(|problem| problem.render(leader));
         if self.guard.has_keys() && events::are_in(&response) {
             response = events::until(response, self.guard.taken_back(key, scope));
         }
@@ -218,6 +203,9 @@ impl Rest {
         headers.insert(RAFT_NODE, self.api.node.get().into());
         if let Some(leader) = leader {
             headers.insert(RAFT_LEADER, leader.get().into());
+        }
+        if status == StatusCode::METHOD_NOT_ALLOWED {
+            headers.insert(ALLOW, self.routes.allowed(route));
         }
         if is_patch && status == StatusCode::UNSUPPORTED_MEDIA_TYPE {
             headers.insert(ACCEPT_PATCH, HeaderValue::from_static("application/json"));
@@ -250,19 +238,11 @@ fn replays() -> Counter {
     ::metrics::counter!("idempotent_replays_total")
 }
 
-async fn unknown_path() -> Problem {
-    Problem::refused(Code::UnknownPath, "This path does not exist.")
-}
-
-async fn method_not_allowed(request: Request) -> Problem {
-    let detail = format!("This path does not know {}; see the header Allow.", request.method());
-    Problem::refused(Code::MethodNotAllowed, detail)
-}
-
 /// A response with this value as JSON.
 fn json(value: &impl Serialize) -> Response {
     let bytes = serde_json::to_vec(value).expect("structs of texts and numbers are JSON");
     let mut response = Response::new(Body::from(bytes));
+    response.headers_mut().reserve(USUAL_HEADERS);
     response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
     response
 }

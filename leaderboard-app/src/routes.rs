@@ -134,6 +134,11 @@ pub(crate) fn find(path: &str) -> &'static Path {
     &PATHS.all[number]
 }
 
+/// The segment of a path that stands for `{name}` in its pattern, still percent-encoded.
+pub(crate) fn segment<'a>(path: &'a str, name: &str) -> Option<&'a str> {
+    PATHS.numbers.at(path).ok()?.params.get(name)
+}
+
 impl Path {
     fn is_unknown(&self) -> bool {
         self.number + 1 == PATHS.all.len()

@@ -1,6 +1,9 @@
 //! How many threads serve requests.
 
+use std::io;
 use std::num::NonZeroUsize;
+
+use tokio::runtime::{Builder, Runtime};
 
 /// The option `--threads`, of the commands that serve.
 #[derive(Clone, Copy, Debug, Default, clap::Args)]
@@ -22,5 +25,14 @@ impl Threads {
     pub fn count(self) -> usize {
         let processors = || std::thread::available_parallelism().map_or(1, NonZeroUsize::get);
         self.threads.map_or_else(|| processors().saturating_sub(1).max(1), usize::from)
+    }
+
+    /// A runtime with these threads. A single one needs no work stealing: its scheduler runs tasks
+    /// in the order in which they became ready, which makes larger batches.
+    pub(crate) fn runtime(self) -> io::Result<Runtime> {
+        match self.count() {
+            1 => Builder::new_current_thread().enable_all().build(),
+            count => Builder::new_multi_thread().worker_threads(count).enable_all().build(),
+        }
     }
 }

@@ -18,7 +18,6 @@
 //!
 //! When all nodes of a round have refused, there is a pause: an election is likely under way.
 
-use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -36,8 +35,9 @@ use super::config::{BalancerConfig, WritesTo};
 use super::nodes::{Late, Node, Nodes};
 use super::problem::{Code, Outcome, Problem};
 use super::reply::ReplyBody;
-use super::request::{ClientRequest, IDEMPOTENCY_KEY, REQUEST_TIMEOUT};
+use super::request::ClientRequest;
 use super::tried::{Refused, Tried, speaks_for_all_tries, understand};
+use crate::edge::headers::{IDEMPOTENCY_KEY, REQUEST_TIMEOUT};
 use crate::edge::trunk::{AskError, RequestHead};
 
 /// Maximum number of rounds over the nodes if no refusal has a temporary cause. After a temporary
@@ -120,14 +120,14 @@ impl Forwarder {
     async fn try_until_answered(&self, request: &ClientRequest) -> Response<ReplyBody> {
         let no_key_helps = request.is_write() && !request.may_be_sent_twice();
         let mut history = History { no_key_helps, ..History::default() };
-        let mut round = self.first_round(request);
+        let mut round = self.nodes.round_from(self.preferred(request));
         loop {
-            let Some(node) = round.pop_front() else {
+            let Some(node) = round.next() else {
                 if !history.another_round_may_help() {
                     return history.last_word();
                 }
                 sleep(history.pause().min(request.time_left())).await;
-                round = self.nodes.round();
+                round = self.nodes.round_from(None);
                 continue;
             };
             let left = request.time_left();
@@ -159,12 +159,13 @@ impl Forwarder {
         }
     }
 
-    fn first_round(&self, request: &ClientRequest) -> VecDeque<Arc<Node>> {
+    /// The leader, if the request should go there first, which saves forwarding.
+    fn preferred(&self, request: &ClientRequest) -> Option<Arc<Node>> {
         let from_leader = match self.writes {
             WritesTo::Leader => request.is_for_leader(),
             WritesTo::RoundRobin => request.is_for_leader() && !request.is_write(),
         };
-        if from_leader { self.nodes.round_from_leader() } else { self.nodes.round() }
+        if from_leader { self.nodes.leader() } else { None }
     }
 
     /// Evaluates how a try ended; returns the answer if there is one for the client.
@@ -253,7 +254,8 @@ impl Forwarder {
         let tried = match send_with_others(node, request, limit).await {
             Ok(answer) => understand(answer.map(Full::new), request).await,
             Err(AskError::Broken(error)) => Tried::Broken(error),
-            Err(AskError::NotHere) => self.send_alone(node, request, limit).await,
+            // Boxed, so that the future of a request on a trunk stays small.
+            Err(AskError::NotHere) => Box::pin(self.send_alone(node, request, limit)).await,
         };
         if let Tried::Unreachable(error) | Tried::Broken(error) = &tried {
             debug!(node = %node.address(), method = %request.method, error, "a try failed");

@@ -4,15 +4,15 @@ use std::cell::Cell;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
-use axum::body::Body;
-use axum::response::Response;
 use http::Request;
 use http::header::{CONNECTION, CONTENT_LENGTH, HOST, TRANSFER_ENCODING};
 use hyper::body::Incoming;
 
 use super::config::BalancerConfig;
 use super::origin::Origin;
-use super::request::{self, Bodies, ClientRequest, IDEMPOTENCY_KEY, Keys};
+use super::request::{self, Bodies, ClientRequest, Keys};
+use crate::edge::body::{Body, Response};
+use crate::edge::headers::IDEMPOTENCY_KEY;
 use crate::edge::protection::Proxies;
 use crate::routes::{self, Kind};
 

@@ -15,10 +15,8 @@ use super::standing::{Availability, Change, FIRST_SHARE, Standing};
 use super::trunk_slot::TrunkSlot;
 use crate::edge::address::NodeAddress;
 use crate::edge::connector::Connector;
+use crate::edge::headers::{RAFT_LEADER, RAFT_NODE};
 use crate::edge::trunk::Trunk;
-
-const RAFT_NODE: HeaderName = HeaderName::from_static("raft-node");
-const RAFT_LEADER: HeaderName = HeaderName::from_static("raft-leader");
 
 /// Errors in a row after which a node is taken out. A single one may be the fault of a request.
 const TROUBLES_MAX: u32 = 5;
@@ -72,20 +70,25 @@ impl Nodes {
         self.leader.store(number(headers, &RAFT_LEADER).unwrap_or(0), Ordering::Relaxed);
     }
 
-    /// Like [`Self::round`], but a healthy leader comes first, which saves forwarding.
-    pub(super) fn round_from_leader(&self) -> VecDeque<Arc<Node>> {
-        let mut round = self.round();
+    /// The leader, if it is known and healthy.
+    pub(super) fn leader(&self) -> Option<Arc<Node>> {
         let leader = self.leader.load(Ordering::Relaxed);
-        let leads = |node: &Arc<Node>| {
-            let is_it = leader != 0 && node.id.load(Ordering::Relaxed) == leader;
-            is_it && node.is_healthy() && !node.is_on_trial()
+        let leads = |node: &&Arc<Node>| {
+            node.id() == Some(leader) && node.is_healthy() && !node.is_on_trial()
         };
-        if let Some(place) = round.iter().position(leads) {
-            let node = round.remove(place);
-            round.extend(node);
-            round.rotate_right(1);
-        }
-        round
+        self.all().iter().find(leads).cloned()
+    }
+
+    /// Like [`Self::round`], but begins with `first`. The order of the others is decided only if
+    /// they are needed.
+    pub(super) fn round_from(
+        &self,
+        first: Option<Arc<Node>>,
+    ) -> impl Iterator<Item = Arc<Node>> + Send {
+        let tried = first.clone();
+        let is_other =
+            move |node: &Arc<Node>| tried.as_ref().is_none_or(|it| !Arc::ptr_eq(it, node));
+        first.into_iter().chain(std::iter::once_with(|| self.round()).flatten().filter(is_other))
     }
 
     /// Every node once, in the order in which one request should try them: first the healthy ones,
@@ -480,7 +483,7 @@ mod tests {
         let writes_begin_at = || {
             let begins: Vec<_> = (0..6)
                 .map(|_| {
-                    let round = nodes.round_from_leader();
+                    let round: Vec<_> = nodes.round_from(nodes.leader()).collect();
                     assert_eq!(round.len(), 3);
                     round[0].address().to_string()
                 })
@@ -495,7 +498,7 @@ mod tests {
         let reads = first_choices(&nodes, 300);
         assert_eq!(reads.iter().filter(|read| read.ends_with("9001")).count(), 100);
         nodes.all()[1].mark_down("refused");
-        assert_ne!(nodes.round_from_leader()[0].address(), nodes.all()[1].address());
+        assert!(nodes.leader().is_none());
         says(0, "1", None);
         assert_eq!(writes_begin_at(), None, "nobody leads");
     }

@@ -5,10 +5,8 @@ use std::net::{IpAddr, SocketAddr};
 use bytes::Bytes;
 use http::header::{FORWARDED, HeaderMap, HeaderName, HeaderValue, VIA};
 
-use crate::edge::protection::{FORWARDED_FOR, Proxies};
-
-const FORWARDED_HOST: HeaderName = HeaderName::from_static("x-forwarded-host");
-const FORWARDED_PROTO: HeaderName = HeaderName::from_static("x-forwarded-proto");
+use crate::edge::headers::{FORWARDED_FOR, FORWARDED_HOST, FORWARDED_PROTO};
+use crate::edge::protection::Proxies;
 
 /// The other end of a connection, with header values that all requests on it share.
 #[derive(Clone, Debug)]
@@ -45,13 +43,13 @@ impl Origin {
         if self.is_trusted {
             append(headers, FORWARDED_FOR, &self.address);
             append(headers, FORWARDED, &self.element);
+            headers.entry(FORWARDED_PROTO).or_insert_with(|| self.scheme.clone());
         } else {
             headers.insert(FORWARDED_FOR, self.address.clone());
             headers.insert(FORWARDED, self.element.clone());
-            headers.remove(FORWARDED_PROTO);
+            headers.insert(FORWARDED_PROTO, self.scheme.clone());
             headers.remove(FORWARDED_HOST);
         }
-        headers.entry(FORWARDED_PROTO).or_insert_with(|| self.scheme.clone());
         if let Some(host) = host {
             headers.entry(FORWARDED_HOST).or_insert(host);
         }

@@ -20,16 +20,14 @@ use tokio::time::{Instant, timeout_at};
 use super::config::BalancerConfig;
 use super::origin::Origin;
 use super::problem::{Code, Problem};
-use super::session::{CONSISTENCY, Session};
+use super::session::Session;
 use crate::edge::duration::parse_request_timeout;
+use crate::edge::headers::{CONSISTENCY, IDEMPOTENCY_KEY, REQUEST_TIMEOUT};
 use crate::routes::{self, Kind};
-
-pub(super) const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
-pub(super) const REQUEST_TIMEOUT: HeaderName = HeaderName::from_static("request-timeout");
 
 /// Headers that concern one connection only (RFC 9110 §7.6.1), whether `Connection` names them or
 /// not.
-const HOP_BY_HOP: [HeaderName; 9] = [
+static HOP_BY_HOP: [HeaderName; 9] = [
     CONNECTION,
     HeaderName::from_static("keep-alive"),
     HeaderName::from_static("proxy-connection"),
@@ -249,6 +247,9 @@ where
 
 /// Removes headers that concern only the connection of this message.
 pub(super) fn remove_hop_by_hop(headers: &mut HeaderMap) {
+    if !headers.keys().any(|name| HOP_BY_HOP.contains(name)) {
+        return; // As for most messages. Comparing names is cheaper than hashing them.
+    }
     let named: Vec<HeaderName> = headers
         .get_all(CONNECTION)
         .iter()
@@ -277,8 +278,12 @@ impl Keys {
     fn next(&self) -> HeaderValue {
         let number = self.given.fetch_add(1, Ordering::Relaxed);
         let [high, low] = self.secrets.each_ref().map(|secret| secret.hash_one(number));
-        let key = Bytes::from(format!("lb-{high:016x}{low:016x}"));
-        HeaderValue::from_maybe_shared(key).expect("hexadecimal digits")
+        let mut key = *b"lb-00000000000000000000000000000000";
+        let bits = u128::from(high) << 64 | u128::from(low);
+        for (at, digit) in key[3..].iter_mut().enumerate() {
+            *digit = b"0123456789abcdef"[(bits >> (4 * at)) as usize & 0xf];
+        }
+        HeaderValue::from_bytes(&key).expect("hexadecimal digits")
     }
 }
 

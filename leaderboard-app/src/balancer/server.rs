@@ -5,9 +5,8 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use bytes::Bytes;
 use http::header::{AUTHORIZATION, CONTENT_TYPE};
-use http::{HeaderValue, Request, Response, StatusCode};
+use http::{HeaderValue, Request, Response};
 use hyper::body::Incoming;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
@@ -29,12 +28,16 @@ use super::status::{PREFIX, Status};
 use crate::edge::connection::exchange::Watched;
 use crate::edge::connection::framing::Refusal;
 use crate::edge::connector::Connector;
-use crate::edge::protection::{Authorities, Guard, Scope};
-use crate::edge::request_id::{self, REQUEST_ID};
+use crate::edge::headers::REQUEST_ID;
+use crate::edge::protection::{Authorities, Guard, Scope, preflight_answer};
+use crate::edge::request_id;
 use crate::edge::server::{self, Handler, Limits};
 use crate::routes;
 
-/// What all connections share.
+/// The number of headers that the balancer adds to a write.
+const ADDED_HEADERS: usize = 7;
+
+/// The state that all connections share.
 #[derive(Debug)]
 struct Shared {
     config: BalancerConfig,
@@ -125,26 +128,20 @@ impl Handler for Client {
         refusal: Option<Refusal>,
     ) -> Response<ReplyBody> {
         let Connected { shared, origin } = &*self.0;
+        request.headers_mut().reserve(ADDED_HEADERS);
         // The nodes get the id too, so that a request can be followed through all logs.
         let id = request_id::settle(request.headers_mut());
         let (method, path) = (request.method(), request.uri().path());
         let span = debug_span!("request", %method, path, id = id.to_str().unwrap_or_default());
         let visit = shared.guard.visit(&request);
         let mut response = match visit.only_asks() {
-            true => nothing_to_say(),
+            true => preflight_answer(),
             false => answer(shared, request, origin, refusal).instrument(span).await,
         };
         response.headers_mut().insert(REQUEST_ID, id);
         visit.mark(response.headers_mut());
         response
     }
-}
-
-/// The response to a CORS preflight, which consists of headers.
-fn nothing_to_say() -> Response<ReplyBody> {
-    let mut response = Response::new(ReplyBody::from(Bytes::new()));
-    *response.status_mut() = StatusCode::NO_CONTENT;
-    response
 }
 
 async fn answer(
@@ -171,17 +168,18 @@ async fn answer(
     if let Err(denied) = shared.guard.admit(origin.peer.ip(), request.headers(), scope) {
         return problem::denied(denied).map(ReplyBody::from);
     }
+    // Rare futures are boxed, because each request would have to move their bytes.
     if let Some(socket) = &shared.config.launcher
         && launcher::is_below(path)
     {
         let is_open = !shared.guard.has_keys();
-        return launcher::answer(socket, &request, origin.peer.ip(), is_open)
+        return Box::pin(launcher::answer(socket, &request, origin.peer.ip(), is_open))
             .await
             .map(ReplyBody::from);
     }
     if path.starts_with(PREFIX) {
         let answer = shared.status.answer(&request, &shared.forwarder);
-        return answer.await.map(ReplyBody::from);
+        return Box::pin(answer).await.map(ReplyBody::from);
     }
     counters.requests.fetch_add(1, Ordering::Relaxed);
     let _counted = Counted::new(&counters.in_flight);

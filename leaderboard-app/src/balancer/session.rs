@@ -15,9 +15,7 @@ use bytes::Bytes;
 use http::header::{CACHE_CONTROL, COOKIE, SET_COOKIE, USER_AGENT};
 use http::{HeaderMap, HeaderName, HeaderValue};
 
-const RAFT_INDEX: HeaderName = HeaderName::from_static("raft-index");
-const RAFT_MIN_INDEX: HeaderName = HeaderName::from_static("raft-min-index");
-pub(super) const CONSISTENCY: HeaderName = HeaderName::from_static("consistency");
+use crate::edge::headers::{CONSISTENCY, RAFT_INDEX, RAFT_MIN_INDEX};
 
 /// Browsers send this header only to sites with HTTPS and to `localhost`.
 const SEC_FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");

@@ -197,6 +197,8 @@ impl Server {
             .header_read_timeout(head_timeout)
             // A client may close its half when it has sent its request, and still wants the answer.
             .half_close(true)
+            // Most answers are short: a copy and a plain write cost less than a vectored one.
+            .writev(false)
             .max_buf_size(head_bytes_max.max(BUFFER_BYTES_MIN))
             .serve_connection(TokioIo::new(stream), service)
             .with_upgrades();

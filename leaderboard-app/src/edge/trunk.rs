@@ -78,7 +78,10 @@ impl<R: AsyncRead + Unpin> Frames<R> {
             if let Some(frame) = self.take()? {
                 return Ok(Some(frame));
             }
-            self.held.reserve(READ_BYTES);
+            // Messages in use share the buffer, so more room means a new one.
+            if self.held.capacity() - self.held.len() < READ_BYTES / 4 {
+                self.held.reserve(READ_BYTES);
+            }
             if self.connection.read_buf(&mut self.held).await? == 0 {
                 let whole = self.held.is_empty();
                 return if whole { Ok(None) } else { Err(io::ErrorKind::UnexpectedEof.into()) };

@@ -1,11 +1,12 @@
 //! Client connections of a node: requests go to the routes, or the connection becomes a trunk.
 
 use std::net::IpAddr;
+use std::sync::Arc;
 
-use axum::body::Body;
 use http::{Request, Response};
 use hyper::body::Incoming;
 
+use crate::edge::body::Body;
 use crate::edge::connection::exchange::Watched;
 use crate::edge::connection::framing::Refusal;
 use crate::edge::connection::slots::Busy;
@@ -16,7 +17,7 @@ use crate::rest::Rest;
 /// Answers one client.
 #[derive(Clone)]
 pub(super) struct Client {
-    pub(super) rest: Rest,
+    pub(super) rest: Arc<Rest>,
     pub(super) trunk_server: TrunkServer,
     pub(super) peer: IpAddr,
 }
@@ -41,7 +42,7 @@ impl Handler for Client {
         refusal: Option<Refusal>,
     ) -> Response<Body> {
         match refusal {
-            None => self.rest.clone().answer(request.map(Body::new), self.peer).await,
+            None => self.rest.answer(request.map(Body::new), self.peer).await,
             Some(refusal) => self.rest.refuse(refusal),
         }
     }

@@ -4,9 +4,6 @@ use std::io::{self, Write};
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use axum::body::Body;
-use axum::extract::{Request, State};
-use axum::response::Response;
 use bytes::Bytes;
 use http::HeaderValue;
 use http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
@@ -20,7 +17,9 @@ use super::openapi::Document;
 use super::params::Params;
 use super::problem::{Code, Problem};
 use super::request::Deadline;
-use super::{Api, CONSISTENCY, reflects};
+use super::{Api, reflects};
+use crate::edge::body::{Body, Request, Response};
+use crate::edge::headers::CONSISTENCY;
 use crate::routes;
 
 /// Maximum number of backups at once: each keeps its version of the state until it is sent.
@@ -31,10 +30,7 @@ const PIECES_MAX: usize = 4;
 
 /// Sends all writes that were acknowledged before the request. A request may accept this node's own
 /// state instead, which needs no majority. Other requests do not wait for it.
-pub(crate) async fn backup(
-    State(api): State<Arc<Api>>,
-    request: Request,
-) -> Result<Response, Problem> {
+pub(crate) async fn backup(api: Arc<Api>, request: Request) -> Result<Response, Problem> {
     let mut params = Params::of_query(request.uri().query(), &[freshness::PARAMETER])?;
     let freshness = Freshness::of(request.headers(), &mut params)?;
     let deadline = Deadline::of(request.headers(), api.request_timeout)?;

@@ -6,8 +6,6 @@
 
 use std::sync::Arc;
 
-use axum::extract::{Request, State};
-use axum::response::Response;
 use http::header::IF_NONE_MATCH;
 use http::{HeaderMap, StatusCode};
 use leaderboard_app_state::board::{Board, Season, SeasonKind};
@@ -30,6 +28,7 @@ use super::problem::{Code, Problem};
 use super::reading::Reading;
 use super::wiring::Routes;
 use super::{Api, json, names, path};
+use crate::edge::body::{Request, Response};
 use crate::routes;
 
 mod corrections;
@@ -112,7 +111,7 @@ struct Boards<'a> {
 }
 
 /// `GET /v1/boards`
-async fn list(State(api): State<Arc<Api>>, request: Request) -> Result<Response, Problem> {
+async fn list(api: Arc<Api>, request: Request) -> Result<Response, Problem> {
     let mut params = Params::of_query(request.uri().query(), &["n", "cursor", PARAMETER])?;
     let reading = Reading::of(&request, &mut params, api.request_timeout)?;
     let count = params.integer("n", 1..=PAGE_MAX)?;
@@ -145,11 +144,8 @@ async fn list(State(api): State<Arc<Api>>, request: Request) -> Result<Response,
 }
 
 /// `GET /v1/boards/{board}`
-async fn one(
-    State(api): State<Arc<Api>>,
-    path::BoardId(board): path::BoardId,
-    request: Request,
-) -> Result<Response, Problem> {
+async fn one(api: Arc<Api>, request: Request) -> Result<Response, Problem> {
+    let board = path::board(&request)?;
     let mut params = Params::of_query(request.uri().query(), &[PARAMETER])?;
     let reading = Reading::of(&request, &mut params, api.request_timeout)?;
     reading.answer(&api, &board, |board, _| Ok(json(&BoardJson::from(board)))).await
@@ -166,11 +162,8 @@ struct Set<'a> {
 }
 
 /// `PUT /v1/boards/{board}`: creates the board, or replaces all of its rules.
-async fn set(
-    State(api): State<Arc<Api>>,
-    path::BoardId(board): path::BoardId,
-    request: Request,
-) -> Result<Response, Problem> {
+async fn set(api: Arc<Api>, request: Request) -> Result<Response, Problem> {
+    let board = path::board(&request)?;
     let presence = match must_be_new(request.headers())? {
         true => Presence::Absent,
         false => Presence::Either,
@@ -196,11 +189,8 @@ fn must_be_new(headers: &HeaderMap) -> Result<bool, Problem> {
 }
 
 /// `PATCH /v1/boards/{board}`: changes only the given rules.
-async fn change(
-    State(api): State<Arc<Api>>,
-    path::BoardId(board): path::BoardId,
-    request: Request,
-) -> Result<Response, Problem> {
+async fn change(api: Arc<Api>, request: Request) -> Result<Response, Problem> {
+    let board = path::board(&request)?;
     let (mut params, writing) = Writing::of(request, rules::NAMES, api.request_timeout).await?;
     let rules = rules::read(&mut params)?;
     set_board(&api, &writing, &board, Presence::Present, rules).await
@@ -261,11 +251,8 @@ struct Deleted<'a> {
 }
 
 /// `DELETE /v1/boards/{board}`
-async fn delete(
-    State(api): State<Arc<Api>>,
-    path::BoardId(board): path::BoardId,
-    request: Request,
-) -> Result<Response, Problem> {
+async fn delete(api: Arc<Api>, request: Request) -> Result<Response, Problem> {
+    let board = path::board(&request)?;
     let (_, writing) = Writing::of(request, &[], api.request_timeout).await?;
     let decided = writing.propose(&api, &Change::DeleteBoard { board: board.as_str() }).await?;
     decided.only(&board, |outcome| match outcome {
@@ -323,11 +310,8 @@ struct Seasons<'a> {
 }
 
 /// `GET /v1/boards/{board}/seasons`
-async fn seasons(
-    State(api): State<Arc<Api>>,
-    path::BoardId(board): path::BoardId,
-    request: Request,
-) -> Result<Response, Problem> {
+async fn seasons(api: Arc<Api>, request: Request) -> Result<Response, Problem> {
+    let board = path::board(&request)?;
     let mut params = Params::of_query(request.uri().query(), &[PARAMETER])?;
     let reading = Reading::of(&request, &mut params, api.request_timeout)?;
     let all = |board: Board<'_>, _| {

@@ -4,8 +4,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::extract::{Request, State};
-use axum::response::Response;
 use http::StatusCode;
 use leaderboard_app_state::agreement::Difference;
 use raft_grpc::{
@@ -20,6 +18,7 @@ use super::params::Params;
 use super::problem::{Code, Problem};
 use super::request::Deadline;
 use super::{Api, events, json};
+use crate::edge::body::{Request, Response};
 use crate::rest::disk_room::Room;
 use crate::rest::note;
 use crate::routes;
@@ -172,10 +171,7 @@ struct Link {
 
 /// This node's view of the cluster. It answers immediately from local state, with or without a
 /// leader.
-pub(crate) async fn cluster(
-    State(api): State<Arc<Api>>,
-    request: Request,
-) -> Result<Response, Problem> {
+pub(crate) async fn cluster(api: Arc<Api>, request: Request) -> Result<Response, Problem> {
     Params::of_query(request.uri().query(), &[])?;
     let (applied, digest, difference, ahead) = {
         let (now, state) = (api.raft.time(), api.raft.read_stale());
@@ -261,8 +257,8 @@ struct Alive {
 }
 
 /// Reports that the process runs and answers, but nothing about the cluster.
-pub(crate) async fn livez(State(api): State<Arc<Api>>) -> Response {
-    json(&Alive { status: "alive", node: api.node.get() })
+pub(crate) async fn livez(api: Arc<Api>, _: Request) -> Result<Response, Problem> {
+    Ok(json(&Alive { status: "alive", node: api.node.get() }))
 }
 
 #[derive(Serialize, JsonSchema)]
@@ -274,10 +270,7 @@ struct Ready {
 
 /// Reports whether this node can serve now: linearizable reads, and so writes too, or with
 /// `level=stale` reads of its own state.
-pub(crate) async fn readyz(
-    State(api): State<Arc<Api>>,
-    request: Request,
-) -> Result<Response, Problem> {
+pub(crate) async fn readyz(api: Arc<Api>, request: Request) -> Result<Response, Problem> {
     let deadline = Deadline::of(request.headers(), READY_TIMEOUT)?;
     let mut params = Params::of_query(request.uri().query(), &["level"])?;
     let level = match params.text("level")?.as_deref() {

@@ -17,7 +17,9 @@ static DOCUMENT: LazyLock<Vec<u8>> =
 
 /// Adds the route of the description.
 pub(super) fn routes(routes: Routes) -> Routes {
-    routes.on(&routes::OPENAPI, page::served("application/json", &DOCUMENT))
+    // Made at the first request, so that a start does not wait for it.
+    let serve = LazyLock::new(|| page::served("application/json", &DOCUMENT));
+    routes.file(routes::OPENAPI.pattern, move |request| serve(request))
 }
 
 fn whole() -> Document {

@@ -5,13 +5,11 @@ use std::convert::Infallible;
 use std::sync::{Arc, LazyLock};
 use std::time::{Duration, UNIX_EPOCH};
 
-use axum::body::Body;
-use axum::extract::{Request, State};
-use axum::response::Response;
 use bytes::Bytes;
 use futures_util::stream::{self, StreamExt as _};
 use http::header::CONTENT_TYPE;
 use http::{HeaderMap, HeaderValue};
+use http_body_util::BodyExt as _;
 use metrics::Gauge;
 use raft_core::VoteRefusal;
 use raft_grpc::{Event, NodeEvent, NodeId, SnapshotId};
@@ -23,6 +21,7 @@ use super::Api;
 use super::openapi::Document;
 use super::params::Params;
 use super::problem::{Code, Problem};
+use crate::edge::body::{Body, Request, Response};
 use crate::routes;
 
 /// The media type of server-sent events.
@@ -50,10 +49,7 @@ pub(super) fn last(api: &Api) -> Vec<Value> {
 
 /// Sends the last 256 events, or those after `Last-Event-ID`, and then new ones, until either side
 /// ends.
-pub(crate) async fn events(
-    State(api): State<Arc<Api>>,
-    request: Request,
-) -> Result<Response, Problem> {
+pub(crate) async fn events(api: Arc<Api>, request: Request) -> Result<Response, Problem> {
     Params::of_query(request.uri().query(), &[])?;
     let Ok(place) = Arc::clone(&api.listeners).try_acquire_owned() else {
         let detail = format!(

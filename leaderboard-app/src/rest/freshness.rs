@@ -1,19 +1,18 @@
 //! Read consistency: waits until this node is as fresh as requested. See `docs/freshness.md`.
 
-use http::{HeaderMap, HeaderName};
+use http::HeaderMap;
 use leaderboard_app_state::leaderboard::Leaderboard;
 use raft_grpc::{Consistency, LogIndex, ReadGuard, RoleKind};
 
+use super::Api;
 use super::level::Level;
 use super::params::Params;
 use super::problem::{Code, Problem};
 use super::request::{Deadline, single};
-use super::{Api, CONSISTENCY};
+use crate::edge::headers::{CONSISTENCY, RAFT_MIN_INDEX};
 
 /// The parameter that names a level; all reads of boards allow it.
 pub(crate) const PARAMETER: &str = "consistency";
-
-const RAFT_MIN_INDEX: HeaderName = HeaderName::from_static("raft-min-index");
 
 /// Parses the parameter `consistency` or the header `Consistency`; if both are given, they must
 /// agree.

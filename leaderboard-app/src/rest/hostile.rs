@@ -3,15 +3,13 @@
 use std::cell::Cell;
 use std::time::Duration;
 
-use axum::body::Body;
-use axum::extract::Request;
-use axum::response::{IntoResponse as _, Response};
 use hyper::body::Incoming;
 use leaderboard_app_state::log::command::{AddVote, Command};
 use leaderboard_app_state::types::{Player, Score};
 
-use super::problem::{self, Problem};
-use super::{json, operations, rankings, unknown_path, votes};
+use super::problem::Problem;
+use super::{json, operations, rankings, votes};
+use crate::edge::body::{Body, Request, Response};
 use crate::edge::connection::framing::Refusal;
 
 const TIMEOUT: Duration = Duration::from_millis(50);
@@ -28,7 +26,7 @@ pub(crate) fn votes_read() -> u64 {
 
 /// The response to a request that the gate before the parser has refused.
 pub(crate) fn refuse(refusal: Refusal) -> Response {
-    problem::finish(Problem::of_framing(refusal).into_response(), None)
+    Problem::of_framing(refusal).render(None)
 }
 
 /// Parses a request like the handler of its path.
@@ -54,9 +52,9 @@ pub(crate) async fn answer(request: http::Request<Incoming>) -> Response {
                 json(&addition.id.get())
             })
         }
-        _ => Err(unknown_path().await),
+        _ => Err(Problem::unknown_path()),
     };
-    problem::finish(response.unwrap_or_else(Problem::into_response), None)
+    response.unwrap_or_else(|problem| problem.render(None))
 }
 
 /// Checks that an accepted vote is within the limits, survives the log, and is the same vote when

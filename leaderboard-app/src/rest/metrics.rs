@@ -2,9 +2,6 @@
 
 use std::sync::Arc;
 
-use axum::body::Body;
-use axum::extract::{Request, State};
-use axum::response::Response;
 use http::HeaderValue;
 use http::header::CONTENT_TYPE;
 use leaderboard_app_state::leaderboard::Leaderboard;
@@ -13,6 +10,7 @@ use super::Api;
 use super::openapi::Document;
 use super::params::Params;
 use super::problem::Problem;
+use crate::edge::body::{Body, Request, Response};
 use crate::edge::recorder;
 use crate::routes;
 
@@ -21,10 +19,7 @@ use crate::routes;
 const BOARDS_MAX: usize = 100;
 
 /// All metrics. Answers at once, with or without a leader.
-pub(crate) async fn metrics(
-    State(api): State<Arc<Api>>,
-    request: Request,
-) -> Result<Response, Problem> {
+pub(crate) async fn metrics(api: Arc<Api>, request: Request) -> Result<Response, Problem> {
     Params::of_query(request.uri().query(), &[])?;
     let mut text = recorder::render();
     tell_boards(&mut text, &api.raft.read_stale());

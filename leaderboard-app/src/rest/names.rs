@@ -56,7 +56,10 @@ pub(super) async fn for_one(
     deadline: Deadline,
     player: Player,
 ) -> Result<Player, Problem> {
-    for_scores(api, deadline, vec![player]).await?.remove(0)
+    if look_alike(player.as_str()).is_none() {
+        return Ok(player);
+    }
+    Box::pin(for_scores(api, deadline, vec![player])).await?.remove(0)
 }
 
 /// Why a new board or player cannot have this name, though it is valid.

@@ -8,8 +8,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::extract::{Request, State};
-use axum::response::Response;
 use http::header::HOST;
 use http::{HeaderMap, StatusCode};
 use raft_grpc::{ChangeRefusal, NodeId, OrderError, TransferRefusal};
@@ -23,6 +21,7 @@ use super::problem::{Code, Problem, sentence};
 use super::request::{self, Deadline, Media};
 use super::{Api, json, path};
 use crate::edge::address::NodeAddress;
+use crate::edge::body::{Request, Response};
 use crate::edge::protection;
 use crate::rest::note;
 use crate::routes;
@@ -50,10 +49,7 @@ pub(super) struct Addition {
 
 /// `POST /v1/cluster/members`: adds a node as a learner. Makes it a voter once it has caught up,
 /// unless it is to stay a learner.
-pub(crate) async fn add_member(
-    State(api): State<Arc<Api>>,
-    request: Request,
-) -> Result<Response, Problem> {
+pub(crate) async fn add_member(api: Arc<Api>, request: Request) -> Result<Response, Problem> {
     let (addition, deadline) = read_addition(request, api.request_timeout).await?;
     refuse_if_stopping(&api)?;
     let Addition { id, raft, note, stays_learner } = addition;
@@ -88,11 +84,8 @@ pub(super) async fn read_addition(
 }
 
 /// `POST /v1/cluster/members/{id}:promote`: makes a learner a voter, once it has caught up.
-pub(crate) async fn promote(
-    State(api): State<Arc<Api>>,
-    path::Member(member): path::Member,
-    request: Request,
-) -> Result<Response, Problem> {
+pub(crate) async fn promote(api: Arc<Api>, request: Request) -> Result<Response, Problem> {
+    let member = path::member(&request)?;
     let id = member.strip_suffix(":promote").and_then(id_in_path).ok_or_else(no_such_path)?;
     let (_, deadline) = read(api.request_timeout, request, &[]).await?;
     refuse_if_stopping(&api)?;
@@ -108,11 +101,8 @@ struct Removed {
 }
 
 /// `DELETE /v1/cluster/members/{id}`: the node is no longer a member, if it was one.
-pub(crate) async fn remove_member(
-    State(api): State<Arc<Api>>,
-    path::Member(member): path::Member,
-    request: Request,
-) -> Result<Response, Problem> {
+pub(crate) async fn remove_member(api: Arc<Api>, request: Request) -> Result<Response, Problem> {
+    let member = path::member(&request)?;
     let id = id_in_path(&member).ok_or_else(no_such_path)?;
     let (_, deadline) = read(api.request_timeout, request, &[]).await?;
     refuse_if_stopping(&api)?;
@@ -126,10 +116,7 @@ struct Leads {
 }
 
 /// `POST /v1/cluster/leader:transfer`: transfers leadership to another node.
-pub(crate) async fn transfer(
-    State(api): State<Arc<Api>>,
-    request: Request,
-) -> Result<Response, Problem> {
+pub(crate) async fn transfer(api: Arc<Api>, request: Request) -> Result<Response, Problem> {
     let (mut params, deadline) = read(api.request_timeout, request, &["to"]).await?;
     refuse_if_stopping(&api)?;
     let to = id_of(&mut params, "to")?;
@@ -150,10 +137,7 @@ struct Snapshot {
 }
 
 /// `POST /v1/snapshots`: takes a snapshot on this node, and erases removed players from its log.
-pub(crate) async fn snapshot(
-    State(api): State<Arc<Api>>,
-    request: Request,
-) -> Result<Response, Problem> {
+pub(crate) async fn snapshot(api: Arc<Api>, request: Request) -> Result<Response, Problem> {
     let (_, deadline) = read(api.request_timeout, request, &[]).await?;
     refuse_if_stopping(&api)?;
     let removal = api.erasure.due();

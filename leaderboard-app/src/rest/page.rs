@@ -1,9 +1,5 @@
 //! Serves the static [files](crate::files).
 
-use std::future::{Ready, ready};
-
-use axum::body::Body;
-use axum::response::Response;
 use bytes::Bytes;
 use http::header::{CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE, ETAG, REFERRER_POLICY};
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
@@ -12,6 +8,7 @@ use xxhash_rust::xxh3::xxh3_128;
 use super::openapi::Document;
 use super::tags::{self, Known};
 use super::wiring::Routes;
+use crate::edge::body::{Body, Request, Response};
 use crate::files::{FILES, HTML, MARKDOWN};
 
 /// The content security policy: only our own files, no inline code, no frames.
@@ -23,18 +20,18 @@ const CROSS_ORIGIN_OPENER_POLICY: HeaderName =
 
 /// Adds a route for each file.
 pub(crate) fn routes(routes: Routes) -> Routes {
-    FILES.iter().fold(routes, |routes, file| {
-        routes.public(file.path, served(file.media_type, file.content))
-    })
+    FILES
+        .iter()
+        .fold(routes, |routes, file| routes.file(file.path, served(file.media_type, file.content)))
 }
 
 /// Responds with a file.
 pub(super) fn served(
     media_type: &'static str,
     content: &'static [u8],
-) -> impl Fn(HeaderMap) -> Ready<Response> + Clone + Send + Sync + 'static {
+) -> impl Fn(&Request) -> Response + Send + Sync + 'static {
     let tag = tags::tag(&format!("{:032x}", xxh3_128(content)));
-    move |headers| ready(file(media_type, content, &tag, &headers))
+    move |request| file(media_type, content, &tag, request.headers())
 }
 
 pub(super) fn describe(document: &mut Document) {

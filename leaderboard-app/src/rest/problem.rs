@@ -1,12 +1,11 @@
 //! Problems: refusals of a node, caused by Raft, by the state, or by a check before both.
 
-use axum::response::{IntoResponse, Response};
-use http::header::ALLOW;
 use raft_grpc::{LogPosition, NodeId, NotApplied, ProposeError, ReadError};
 
-use super::CONSISTENCY;
 use super::level::Level;
+use crate::edge::body::Response;
 use crate::edge::connection::framing::Refusal;
+use crate::edge::headers::CONSISTENCY;
 use crate::edge::problem;
 pub(crate) use crate::edge::problem::{Code, Outcome, Retry};
 use crate::edge::protection::Denied;
@@ -41,6 +40,10 @@ impl Problem {
             replayed: false,
             denied: None,
         }
+    }
+
+    pub(super) fn unknown_path() -> Self {
+        Self::refused(Code::UnknownPath, "This path does not exist.")
     }
 
     /// A request that can be parsed in more than one way.
@@ -169,6 +172,13 @@ impl Problem {
         if let Some((name, value)) = self.denied.map(Denied::header) {
             response.headers_mut().insert(name, value);
         }
+        if let Some(position) = self.position {
+            super::reflects(&mut response, position);
+            response.headers_mut().insert(CONSISTENCY, self.level.header());
+        }
+        if self.replayed {
+            super::mark_replayed(&mut response);
+        }
         response
     }
 }
@@ -182,33 +192,6 @@ pub(super) fn sentence(message: &dyn std::fmt::Display) -> String {
         (Some(first), _) => first.to_uppercase().chain(characters).collect(),
         (None, _) => message,
     }
-}
-
-/// Attaches the problem to an empty response. [`finish`] renders it, because the leader is known
-/// only there.
-impl IntoResponse for Problem {
-    fn into_response(self) -> Response {
-        let mut response = self.code.status().into_response();
-        response.extensions_mut().insert(self);
-        response
-    }
-}
-
-/// Renders the problem that a handler returned, if it did.
-pub(crate) fn finish(mut response: Response, leader: Option<NodeId>) -> Response {
-    let Some(problem) = response.extensions_mut().remove::<Problem>() else { return response };
-    let mut rendered = problem.render(leader);
-    if let Some(allow) = response.headers_mut().remove(ALLOW) {
-        rendered.headers_mut().insert(ALLOW, allow);
-    }
-    if let Some(position) = problem.position {
-        super::reflects(&mut rendered, position);
-        rendered.headers_mut().insert(CONSISTENCY, problem.level.header());
-    }
-    if problem.replayed {
-        super::mark_replayed(&mut rendered);
-    }
-    rendered
 }
 
 #[cfg(test)]

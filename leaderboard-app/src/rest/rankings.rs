@@ -3,8 +3,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::extract::{Request, State};
-use axum::response::Response;
 use http::header::LINK;
 use http::{HeaderValue, StatusCode};
 use leaderboard_app_state::board::Board;
@@ -23,6 +21,7 @@ use super::problem::{Code, Problem};
 use super::reading::Reading;
 use super::votes::player_of;
 use super::{Api, cursor, json, names};
+use crate::edge::body::{Request, Response};
 use crate::routes;
 
 /// Maximum number of rows in a reply, and the default for `/player_rankings`.
@@ -55,10 +54,7 @@ struct PlayerJson<'a> {
 }
 
 /// The first `n` of the ranking.
-pub(crate) async fn top_n_scores(
-    State(api): State<Arc<Api>>,
-    request: Request,
-) -> Result<Response, Problem> {
+pub(crate) async fn top_n_scores(api: Arc<Api>, request: Request) -> Result<Response, Problem> {
     let (rows, reading) = read_top(&request, api.request_timeout)?;
     let top = |board: Board<'_>, _| {
         let top = board.all_time().rows_at(0).take(rows).map(RowJson::from);
@@ -75,10 +71,7 @@ pub(super) fn read_top(request: &Request, timeout: Duration) -> Result<(usize, R
 }
 
 /// The whole ranking page by page, or one player's line.
-pub(crate) async fn player_rankings(
-    State(api): State<Arc<Api>>,
-    request: Request,
-) -> Result<Response, Problem> {
+pub(crate) async fn player_rankings(api: Arc<Api>, request: Request) -> Result<Response, Problem> {
     let (asked, reading) = read_rankings(&request, api.request_timeout)?;
     let in_link = reading.in_link();
     let look = |board: Board<'_>, index| match asked {

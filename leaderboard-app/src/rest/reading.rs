@@ -3,9 +3,6 @@
 
 use std::time::Duration;
 
-use axum::body::Body;
-use axum::extract::Request;
-use axum::response::Response;
 use http::header::{CACHE_CONTROL, ETAG};
 use http::{HeaderValue, StatusCode};
 use leaderboard_app_state::board::Board;
@@ -18,7 +15,9 @@ use super::params::Params;
 use super::problem::{Code, Problem};
 use super::request::Deadline;
 use super::tags::{self, Known};
-use super::{Api, CONSISTENCY, reflects};
+use super::{Api, reflects};
+use crate::edge::body::{Body, Request, Response};
+use crate::edge::headers::CONSISTENCY;
 
 /// The options that all reads have in common.
 #[derive(Debug)]

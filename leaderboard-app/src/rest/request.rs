@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use axum::body::Body;
 use bytes::Bytes;
 use http::header::{CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE};
 use http::{HeaderMap, HeaderName};
@@ -11,10 +10,9 @@ use leaderboard_app_state::idempotency::IdempotencyKey;
 use tokio::time::Instant;
 
 use super::problem::{Code, Problem};
+use crate::edge::body::Body;
 use crate::edge::duration::parse_request_timeout;
-
-const REQUEST_TIMEOUT: HeaderName = HeaderName::from_static("request-timeout");
-const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
+use crate::edge::headers::{IDEMPOTENCY_KEY, REQUEST_TIMEOUT};
 
 /// Maximum bytes of a body.
 const BODY_BYTES_MAX: usize = 1 << 20;
@@ -90,6 +88,9 @@ impl Media {
             );
         }
         let Some(declared) = single(headers, &CONTENT_TYPE)? else { return Ok(Self::Undeclared) };
+        if declared == "application/json" {
+            return Ok(Self::Json);
+        }
         let mut parts = declared.split(';').map(|part| part.trim().to_ascii_lowercase());
         let essence = parts.next().unwrap_or_default();
         let is_utf8 = |parameter: String| match parameter.strip_prefix("charset=") {
@@ -124,6 +125,9 @@ pub(crate) async fn read_body(
     let announced = announced.and_then(|length| length.parse::<u64>().ok());
     if announced.is_some_and(|length| length > BODY_BYTES_MAX as u64) {
         return Err(too_large());
+    }
+    if let Body::Whole(bytes) = body {
+        return if bytes.len() > BODY_BYTES_MAX { Err(too_large()) } else { Ok(bytes) };
     }
     let whole = Limited::new(body, BODY_BYTES_MAX).collect();
     match tokio::time::timeout(deadline.left(), whole).await {

@@ -3,8 +3,6 @@
 
 use std::sync::Arc;
 
-use axum::extract::{Request, State};
-use axum::response::Response;
 use http::StatusCode;
 use leaderboard_app_state::board_time::AHEAD_MAX;
 use leaderboard_app_state::log::change::Change;
@@ -16,6 +14,7 @@ use super::openapi::Document;
 use super::operations::{read, refuse_if_stopping};
 use super::problem::{Code, Problem};
 use super::{Api, json};
+use crate::edge::body::{Request, Response};
 use crate::routes;
 
 #[derive(Serialize, JsonSchema)]
@@ -26,10 +25,7 @@ struct Reset {
 }
 
 /// Requires the leader, which knows the clocks of all nodes, and clocks that agree.
-pub(crate) async fn reset(
-    State(api): State<Arc<Api>>,
-    request: Request,
-) -> Result<Response, Problem> {
+pub(crate) async fn reset(api: Arc<Api>, request: Request) -> Result<Response, Problem> {
     let (_, deadline) = read(api.request_timeout, request, &[]).await?;
     refuse_if_stopping(&api)?;
     let status = api.raft.status();

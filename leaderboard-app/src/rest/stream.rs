@@ -8,8 +8,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::extract::{Request, State};
-use axum::response::Response;
 use http::header::CONTENT_TYPE;
 use http::{HeaderMap, HeaderName, HeaderValue};
 use leaderboard_app_state::leaderboard::Leaderboard;
@@ -18,6 +16,7 @@ use raft_grpc::{Consistency, LogIndex, LogPosition, RaftHandle};
 use serde_json::json;
 use tokio::time::timeout;
 
+use super::Api;
 use super::boards::describe_season;
 use super::events::{EVENTS, Listener};
 use super::freshness::least_index;
@@ -27,7 +26,8 @@ use super::params::Params;
 use super::path;
 use super::problem::{Code, Problem};
 use super::request::Deadline;
-use super::{Api, RAFT_INDEX, RAFT_TERM};
+use crate::edge::body::{Request, Response};
+use crate::edge::headers::{RAFT_INDEX, RAFT_TERM};
 use crate::routes;
 
 mod delta;
@@ -67,11 +67,8 @@ struct StreamRequest {
 
 /// Sends the list, or the changes since the client's list, and then each change, until either side
 /// ends.
-pub(crate) async fn stream(
-    State(api): State<Arc<Api>>,
-    path::BoardId(board): path::BoardId,
-    request: Request,
-) -> Result<Response, Problem> {
+pub(crate) async fn stream(api: Arc<Api>, request: Request) -> Result<Response, Problem> {
+    let board = path::board(&request)?;
     let StreamRequest { wanted, seen, least, deadline } =
         read(board, &request, api.request_timeout)?;
     if api.is_stopping() {

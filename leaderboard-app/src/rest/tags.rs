@@ -1,5 +1,7 @@
 //! Entity tags (RFC 9110 §8.8.3): a client need not get a response again that it has already.
 
+use std::fmt::Display;
+
 use http::header::{IF_MATCH, IF_NONE_MATCH};
 use http::{HeaderMap, HeaderValue};
 use leaderboard_app_state::board::Board;
@@ -9,13 +11,9 @@ use leaderboard_app_state::log::condition::{Condition, DIGESTS_MAX};
 
 use super::problem::{Code, Problem};
 
-/// Raise it when the JSON of an unchanged state changes: otherwise clients keep the old form.
-const FORM: u8 = 2;
-
-/// The part of a tag before the digest.
-fn form() -> String {
-    format!("{FORM}-")
-}
+/// The part of a tag before the digest. Raise it when the JSON of an unchanged state changes:
+/// otherwise clients keep the old form.
+const FORM: &str = "2-";
 
 /// The tag of all responses about a board: the same on all nodes, and another after every change.
 ///
@@ -23,16 +21,20 @@ fn form() -> String {
 /// other scores. The digest covers it, and everything else that the replicas of a board must agree
 /// on.
 pub(crate) fn of_board(board: Board<'_>) -> HeaderValue {
-    tag(&format!("{}{}", form(), board.digest()))
+    of_digest(board.digest())
 }
 
 /// The tag of all responses about all boards.
 pub(crate) fn of_boards(leaderboard: &Leaderboard) -> HeaderValue {
-    tag(&format!("{}{}", form(), leaderboard.boards_digest()))
+    of_digest(leaderboard.boards_digest())
+}
+
+fn of_digest(digest: Digest) -> HeaderValue {
+    tag(&format_args!("{FORM}{digest}"))
 }
 
 /// A strong tag with these letters and digits.
-pub(crate) fn tag(text: &str) -> HeaderValue {
+pub(crate) fn tag(text: &(impl Display + ?Sized)) -> HeaderValue {
     HeaderValue::try_from(format!("\"{text}\"")).expect("letters and digits make a header")
 }
 
@@ -56,7 +58,7 @@ pub(crate) fn condition(headers: &HeaderMap) -> Result<Condition, Problem> {
 }
 
 fn digest_in(tag: &str) -> Option<Digest> {
-    let digits = tag.strip_prefix('"')?.strip_suffix('"')?.strip_prefix(&form())?;
+    let digits = tag.strip_prefix('"')?.strip_suffix('"')?.strip_prefix(FORM)?;
     let number = u128::from_str_radix(digits, 16).ok()?;
     // Only this spelling of the number is a tag.
     Some(Digest::of(number)).filter(|digest| digest.to_string() == digits)
@@ -95,7 +97,7 @@ mod tests {
             condition(&lists.collect()).unwrap()
         };
         let (one, two) = (Digest::of(1), Digest::of(0xab));
-        let (first, second) = (format!("\"{}{one}\"", form()), format!("\"{}{two}\"", form()));
+        let (first, second) = (format!("\"{}{one}\"", FORM), format!("\"{}{two}\"", FORM));
         assert_eq!(condition(&[]), Condition::Always);
         assert_eq!(condition(&[&first, "*"]), Condition::Exists);
         assert_eq!(condition(&[&first]), Condition::OneOf(vec![one]));
@@ -106,7 +108,7 @@ mod tests {
             "",
             "\"wrong\"",
             &format!("W/{first}"),
-            &format!("\"{}1\"", form()),
+            &format!("\"{}1\"", FORM),
             &second.to_uppercase(),
         ] {
             assert_eq!(condition(&[other]), Condition::OneOf(Vec::new()), "{other}");

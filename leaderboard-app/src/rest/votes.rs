@@ -3,8 +3,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::extract::{Request, State};
-use axum::response::Response;
 use http::StatusCode;
 use http::header::IF_MATCH;
 use leaderboard_app_state::idempotency::{Idempotency, IdempotencyKey};
@@ -21,6 +19,7 @@ use super::params::Params;
 use super::problem::{Code, Problem};
 use super::request::{self, Deadline, Media};
 use super::{Api, json, mark_replayed, names, reflects};
+use crate::edge::body::{Request, Response};
 use crate::routes;
 
 /// The score of a vote that sets none.
@@ -36,10 +35,7 @@ struct Added<'a> {
 }
 
 /// Adds to a player's score; responds when the change is committed and applied.
-pub(crate) async fn add_vote(
-    State(api): State<Arc<Api>>,
-    request: Request,
-) -> Result<Response, Problem> {
+pub(crate) async fn add_vote(api: Arc<Api>, request: Request) -> Result<Response, Problem> {
     if request.headers().contains_key(IF_MATCH) {
         let detail = "/add_vote has no entity tag; use `POST /v1/boards/default/scores`.";
         return Err(Problem::refused(Code::ConditionFailed, detail));

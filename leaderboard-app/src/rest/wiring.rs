@@ -1,61 +1,87 @@
 //! Connects handlers to the [table of routes](crate::routes), and measures the requests to each
 //! path.
 
-use std::sync::Arc;
-use std::sync::{Once, OnceLock};
+use std::future::ready;
+use std::sync::{Arc, Once, OnceLock};
 use std::time::Duration;
 
-use axum::Router;
-use axum::handler::Handler;
-use axum::routing::{MethodFilter, get, on};
-use http::StatusCode;
+use futures_util::future::BoxFuture;
+use http::header::CONTENT_LENGTH;
+use http::{HeaderValue, Method, StatusCode};
 use metrics::{Histogram, Unit};
 
 use super::Api;
+use super::problem::{Code, Problem};
+use crate::edge::body::{Body, Request, Response};
 use crate::routes::{self, Path, Route};
 
-/// The router, while handlers are added.
-pub(crate) struct Routes {
-    router: Router<Arc<Api>>,
-    #[cfg(test)]
-    served: Vec<&'static Route>,
-}
+type Handler =
+    Box<dyn Fn(Arc<Api>, Request) -> BoxFuture<'static, Result<Response, Problem>> + Send + Sync>;
+
+/// The router: the handlers of each of the [paths](routes::paths), by method.
+pub(super) struct Routes(Vec<Vec<(Method, Handler)>>);
 
 impl Routes {
-    pub(crate) fn new() -> Self {
-        Self {
-            router: Router::new(),
-            #[cfg(test)]
-            served: Vec::new(),
-        }
+    pub(super) fn new() -> Self {
+        Self(routes::paths().iter().map(|_| Vec::new()).collect())
     }
 
     /// Adds the handler of a route.
-    pub(crate) fn on<T: 'static>(
-        mut self,
-        route: &'static Route,
-        handler: impl Handler<T, Arc<Api>>,
-    ) -> Self {
-        let method = MethodFilter::try_from(route.method.clone());
-        let method = method.expect("the table has methods that the router knows");
-        self.router = self.router.route(route.pattern, on(method, handler));
-        #[cfg(test)]
-        self.served.push(route);
-        self
+    pub(super) fn on<F>(self, route: &Route, handler: fn(Arc<Api>, Request) -> F) -> Self
+    where
+        F: Future<Output = Result<Response, Problem>> + Send + 'static,
+    {
+        let handler: Handler = Box::new(move |api, request| Box::pin(handler(api, request)));
+        self.add(route.pattern, route.method.clone(), handler)
     }
 
     /// Adds the handler for `GET` of a file.
-    pub(crate) fn public<T: 'static>(
-        mut self,
-        path: &'static str,
-        handler: impl Handler<T, Arc<Api>>,
+    pub(super) fn file(
+        self,
+        path: &str,
+        serve: impl Fn(&Request) -> Response + Send + Sync + 'static,
     ) -> Self {
-        self.router = self.router.route(path, get(handler));
+        self.add(
+            path,
+            Method::GET,
+            Box::new(move |_, request| Box::pin(ready(Ok(serve(&request))))),
+        )
+    }
+
+    fn add(mut self, pattern: &str, method: Method, handler: Handler) -> Self {
+        self.0[routes::find(pattern).number].push((method, handler));
         self
     }
 
-    pub(crate) fn finish(self) -> Router<Arc<Api>> {
-        self.router
+    /// Calls the handler of a request for `path`. That of `GET` also answers `HEAD`.
+    pub(super) async fn answer(
+        &self,
+        api: &Arc<Api>,
+        path: &Path,
+        request: Request,
+    ) -> Result<Response, Problem> {
+        let (handlers, is_head) = (&self.0[path.number], request.method() == Method::HEAD);
+        let method = if is_head { &Method::GET } else { request.method() };
+        let Some((_, handler)) = handlers.iter().find(|(known, _)| known == method) else {
+            if handlers.is_empty() {
+                return Err(Problem::unknown_path());
+            }
+            let detail =
+                format!("This path does not know {}; see the header Allow.", request.method());
+            return Err(Problem::refused(Code::MethodNotAllowed, detail));
+        };
+        let mut response = handler(Arc::clone(api), request).await?;
+        if is_head && let Body::Whole(body) = std::mem::take(response.body_mut()) {
+            response.headers_mut().insert(CONTENT_LENGTH, body.len().into());
+        }
+        Ok(response)
+    }
+
+    /// The methods of a path, for the header `Allow`.
+    pub(super) fn allowed(&self, path: &Path) -> HeaderValue {
+        let methods = self.0[path.number].iter().map(|(method, _)| method.as_str());
+        let methods = methods.collect::<Vec<_>>().join(",").replace("GET", "GET,HEAD");
+        HeaderValue::try_from(methods).expect("letters and commas make a header")
     }
 }
 
@@ -107,13 +133,11 @@ fn describe() {
 mod tests {
     #[test]
     fn nodes_answer_the_whole_table() {
-        let mut served = crate::rest::routes().served;
-        served.sort_by_key(|route| (route.pattern, route.method.as_str()));
-        let mut table = crate::routes::all().to_vec();
-        table.sort_by_key(|route| (route.pattern, route.method.as_str()));
-        let names = |routes: Vec<&crate::routes::Route>| -> Vec<_> {
-            routes.iter().map(|route| format!("{} {}", route.method, route.pattern)).collect()
-        };
-        assert_eq!(names(served), names(table));
+        let served = crate::rest::routes().0;
+        for route in crate::routes::all() {
+            let path = crate::routes::find(route.pattern);
+            let handlers = served[path.number].iter().filter(|(it, _)| *it == route.method);
+            assert_eq!((path.pattern, handlers.count()), (route.pattern, 1), "{route:?}");
+        }
     }
 }

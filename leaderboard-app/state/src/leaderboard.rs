@@ -19,7 +19,7 @@ use crate::board::{Board, BoardState, By, DROPPED_AT_ONCE, Submission, discard};
 use crate::board_time::BoardTime;
 use crate::encoding::digest::{Digest, Mark};
 use crate::idempotency::{self, Asked, Decision, IdempotencyTable, Known, Limits};
-use crate::log::change::{Change, Presence, Wanted};
+use crate::log::change::{self, Change, Presence, Wanted};
 use crate::log::command::{self, Vote};
 use crate::log::condition::Condition;
 use crate::log::reply::{Outcome, Refusal, Replies, Reply};
@@ -499,6 +499,10 @@ const READ_AHEAD: usize = 64;
 impl StateMachine for Leaderboard {
     fn knows(command: &[u8]) -> bool {
         command::is_known(command)
+    }
+
+    fn is_quick(command: &[u8]) -> bool {
+        command::is_vote(command) || change::submits_few(command)
     }
 
     fn apply(&mut self, entry: &AppliedEntry) -> Bytes {

@@ -17,6 +17,7 @@ use std::io;
 
 use bytes::{Buf, BytesMut};
 use http::uri::Authority;
+use memchr::{memchr_iter, memchr3_iter};
 use tokio::io::ReadBuf;
 
 use crate::edge::problem::Code;
@@ -246,8 +247,8 @@ impl Gate {
 fn head_length(held: &[u8], scanned: usize) -> Result<Option<usize>, Refusal> {
     // At most three bytes of the end were scanned before.
     let from = scanned.saturating_sub(3);
-    for (index, &byte) in held.iter().enumerate().skip(from) {
-        match byte {
+    for index in memchr3_iter(0, b'\r', b'\n', &held[from..]).map(|at| from + at) {
+        match held[index] {
             0 => return Err(Refusal::ForbiddenByte),
             b'\n' if index == 0 || held[index - 1] != b'\r' => return Err(Refusal::BareLineEnd),
             b'\n' if held[..index].ends_with(b"\r\n\r") => return Ok(Some(index + 1)),
@@ -262,7 +263,9 @@ fn head_length(held: &[u8], scanned: usize) -> Result<Option<usize>, Refusal> {
 
 /// The state after a complete head, according to its headers.
 fn framing(head: &[u8]) -> Result<State, Refusal> {
-    let mut lines = head[..head.len() - 4].split(|&byte| byte == b'\n');
+    let mut begin = 0;
+    let ends = memchr_iter(b'\n', &head[..head.len() - 2]);
+    let mut lines = ends.map(|end| &head[std::mem::replace(&mut begin, end + 1)..end]);
     let first = lines.next().unwrap_or_default();
     let is_old = first.trim_ascii_end().ends_with(b"HTTP/1.0");
     let mut told = Told::default();

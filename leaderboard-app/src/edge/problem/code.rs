@@ -240,6 +240,7 @@ impl Code {
         (status, word, title)
     }
 
+    #[cfg(test)]
     pub(crate) const fn status(self) -> StatusCode {
         self.describe().0
     }

@@ -6,13 +6,14 @@
 
 use std::str::FromStr;
 
+use bytes::Bytes;
 use http::header::{
     ACCESS_CONTROL_ALLOW_HEADERS, ACCESS_CONTROL_ALLOW_METHODS, ACCESS_CONTROL_ALLOW_ORIGIN,
     ACCESS_CONTROL_EXPOSE_HEADERS, ACCESS_CONTROL_MAX_AGE, ACCESS_CONTROL_REQUEST_METHOD, ORIGIN,
     VARY,
 };
 use http::uri::Authority;
-use http::{HeaderMap, HeaderValue, Method, Request};
+use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode};
 
 const METHODS: HeaderValue = HeaderValue::from_static("GET, HEAD, POST, PUT, PATCH, DELETE");
 
@@ -113,6 +114,13 @@ pub(crate) struct Visit {
     asks: bool,
     /// This is `OPTIONS *`, which asks whether the server answers at all (RFC 9110 §9.3.7).
     is_ping: bool,
+}
+
+/// The response to a CORS preflight, without the headers that [`Visit::mark`] adds.
+pub(crate) fn preflight_answer<B: From<Bytes>>() -> Response<B> {
+    let mut response = Response::new(B::from(Bytes::new()));
+    *response.status_mut() = StatusCode::NO_CONTENT;
+    response
 }
 
 impl Visit {

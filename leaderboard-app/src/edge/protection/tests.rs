@@ -2,6 +2,7 @@ use http::header::WWW_AUTHENTICATE;
 
 use super::keys::line_of;
 use super::*;
+use crate::edge::headers::FORWARDED_FOR;
 
 const CLIENT: IpAddr = IpAddr::V4(std::net::Ipv4Addr::LOCALHOST);
 

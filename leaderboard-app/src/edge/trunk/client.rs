@@ -1,6 +1,6 @@
 //! The balancer's end of a trunk.
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -50,7 +50,7 @@ struct Calls {
 #[derive(Debug, Default)]
 struct Waiting {
     last: u64,
-    answers: HashMap<u64, oneshot::Sender<Response<Bytes>>>,
+    answers: BTreeMap<u64, oneshot::Sender<Response<Bytes>>>,
     /// The trunk accepts no new requests.
     closed: bool,
 }

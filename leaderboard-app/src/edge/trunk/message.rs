@@ -1,9 +1,13 @@
 //! HTTP/1.1 messages in the frames of a trunk (RFC 9112 §2.1), read by the parser of hyper.
 
+use std::mem::MaybeUninit;
+
 use bytes::{BufMut as _, Bytes, BytesMut};
 use http::header::HOST;
 use http::uri::PathAndQuery;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Response, StatusCode, Uri};
+
+use crate::edge::headers::USUAL;
 
 /// Maximum number of headers: the hundred that hyper reads, and those that a balancer adds.
 const HEADERS_MAX: usize = 128;
@@ -73,9 +77,10 @@ fn put_header(out: &mut BytesMut, name: &HeaderName, value: &HeaderValue) {
 
 /// Parses a request; `None` if it is malformed.
 pub(super) fn read_request(message: &Bytes) -> Option<Request<Bytes>> {
-    let mut headers = [httparse::EMPTY_HEADER; HEADERS_MAX];
-    let mut parsed = httparse::Request::new(&mut headers);
-    let httparse::Status::Complete(head) = parsed.parse(message).ok()? else { return None };
+    let mut headers = [const { MaybeUninit::uninit() }; HEADERS_MAX];
+    let mut parsed = httparse::Request::new(&mut []);
+    let status = parsed.parse_with_uninit_headers(message, &mut headers);
+    let httparse::Status::Complete(head) = status.ok()? else { return None };
     let mut request = Request::new(message.slice(head..));
     *request.method_mut() = Method::from_bytes(parsed.method?.as_bytes()).ok()?;
     let target = message.slice_ref(parsed.path?.as_bytes());
@@ -86,9 +91,14 @@ pub(super) fn read_request(message: &Bytes) -> Option<Request<Bytes>> {
 
 /// Parses a response; `None` if it is malformed.
 pub(super) fn read_response(message: &Bytes) -> Option<Response<Bytes>> {
-    let mut headers = [httparse::EMPTY_HEADER; HEADERS_MAX];
-    let mut parsed = httparse::Response::new(&mut headers);
-    let httparse::Status::Complete(head) = parsed.parse(message).ok()? else { return None };
+    let mut headers = [const { MaybeUninit::uninit() }; HEADERS_MAX];
+    let mut parsed = httparse::Response::new(&mut []);
+    let status = httparse::ParserConfig::default().parse_response_with_uninit_headers(
+        &mut parsed,
+        message,
+        &mut headers,
+    );
+    let httparse::Status::Complete(head) = status.ok()? else { return None };
     let mut response = Response::new(message.slice(head..));
     *response.status_mut() = StatusCode::from_u16(parsed.code?).ok()?;
     *response.headers_mut() = read_headers(message, parsed.headers)?;
@@ -99,7 +109,10 @@ pub(super) fn read_response(message: &Bytes) -> Option<Response<Bytes>> {
 fn read_headers(message: &Bytes, parsed: &[httparse::Header<'_>]) -> Option<HeaderMap> {
     let mut headers = HeaderMap::with_capacity(parsed.len());
     for header in parsed {
-        let name = HeaderName::from_bytes(header.name.as_bytes()).ok()?;
+        let name = match USUAL.iter().find(|usual| usual.as_str() == header.name) {
+            Some(usual) => usual.clone(),
+            None => HeaderName::from_bytes(header.name.as_bytes()).ok()?,
+        };
         let value = HeaderValue::from_maybe_shared(message.slice_ref(header.value)).ok()?;
         headers.append(name, value);
     }

@@ -7,8 +7,6 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::body::Body;
-use axum::response::Response;
 use bytes::Bytes;
 use http::header::{CONNECTION, FORWARDED, UPGRADE, VIA};
 use http::{HeaderMap, HeaderValue, Method, Request, StatusCode};
@@ -23,7 +21,8 @@ use tokio::time::timeout;
 use super::message::{put_response, read_request};
 use super::outbox::Outbox;
 use super::{FAREWELL, Frames, PATH, PROTOCOL};
-use crate::edge::protection::FORWARDED_FOR;
+use crate::edge::body::{Body, Response};
+use crate::edge::headers::FORWARDED_FOR;
 
 /// Maximum number of trunks: one for each balancer, and some that are about to end.
 const TRUNKS_MAX: usize = 32;
@@ -157,10 +156,14 @@ impl TrunkServer {
         loop {
             outbox.until_it_has_room().await;
             let patience = if said_farewell { FAREWELL_GRACE } else { self.idle_max };
-            let frame = tokio::select! {
-                biased;
-                _ = self.stopping.wait_for(|stopping| *stopping), if !said_farewell => None,
-                frame = timeout(patience, frames.next()) => frame.ok(),
+            // One read brings many frames, and only the wait for it needs a timer.
+            let frame = match frames.take() {
+                Ok(None) => tokio::select! {
+                    biased;
+                    _ = self.stopping.wait_for(|stopping| *stopping), if !said_farewell => None,
+                    frame = timeout(patience, frames.next()) => frame.ok(),
+                },
+                taken => Some(taken),
             };
             let Some(frame) = frame else {
                 if said_farewell {
@@ -217,7 +220,10 @@ impl TrunkServer {
             if is_safe && body.size_hint().exact().is_none() {
                 return Some(Answer::elsewhere());
             }
-            let body = body.collect().await.ok()?.to_bytes();
+            let body = match body {
+                Body::Whole(bytes) => bytes,
+                Body::Streamed(body) => body.collect().await.ok()?.to_bytes(),
+            };
             // Only requests that may be sent again come over a trunk, so also those that are not
             // safe.
             if body.len() > ANSWER_BYTES_MAX {

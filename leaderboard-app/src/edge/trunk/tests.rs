@@ -2,7 +2,6 @@ use std::convert::Infallible;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
-use axum::body::Body;
 use futures_util::stream::pending;
 use http::uri::PathAndQuery;
 use http::{HeaderMap, HeaderName, Method, Request, Response, StatusCode};
@@ -20,6 +19,7 @@ use super::message::{put_request, put_response, read_request, read_response};
 use super::server::{BUDGET_KIB, READ_KIB};
 use super::*;
 use crate::commands::certs::{self, CertsArgs};
+use crate::edge::body::Body;
 use crate::edge::connector::Connector;
 use crate::edge::protection::{Authorities, Guard, Protection};
 
@@ -69,7 +69,7 @@ async fn open(address: SocketAddr) -> io::Result<Option<Trunk>> {
     Trunk::open(&Connector::new(PATIENCE, None), &address.into(), None).await
 }
 
-async fn answer(request: Request<Body>, _peer: IpAddr) -> axum::response::Response {
+async fn answer(request: Request<Body>, _peer: IpAddr) -> Response<Body> {
     let (head, body) = request.into_parts();
     let body = body.collect().await.unwrap().to_bytes();
     match head.uri.path() {

@@ -3,8 +3,6 @@
 use std::num::NonZeroU64;
 use std::sync::Arc;
 
-use axum::extract::{Request, State};
-use axum::response::Response;
 use http::StatusCode;
 use leaderboard_app_state::log::change::Change;
 use leaderboard_app_state::log::reply::Outcome;
@@ -17,6 +15,7 @@ use serde_json::json;
 use super::scores::{Receipt, Sent};
 use super::view::{ALL, describe_season};
 use super::writing::Writing;
+use crate::edge::body::{Request, Response};
 use crate::rest::openapi::Document;
 use crate::rest::problem::{Code, Problem};
 use crate::rest::request::Deadline;
@@ -24,12 +23,9 @@ use crate::rest::{Api, names, path};
 use crate::routes;
 
 /// `PUT /v1/boards/{board}/players/{player}`: sets the player's score in one ranking.
-pub(super) async fn set_score(
-    State(api): State<Arc<Api>>,
-    path::BoardId(board): path::BoardId,
-    path::Player(player): path::Player,
-    request: Request,
-) -> Result<Response, Problem> {
+pub(super) async fn set_score(api: Arc<Api>, mut request: Request) -> Result<Response, Problem> {
+    let board = path::board(&request)?;
+    let player = path::player(&mut request)?;
     let allowed = &["score", "metadata"];
     let (season, mut params, writing) =
         Writing::of_ranking(request, allowed, api.request_timeout).await?;
@@ -84,11 +80,11 @@ struct Removed<'a> {
 /// `DELETE /v1/boards/{board}/players/{player}`: removes the player from the board and its seasons,
 /// or from one season.
 pub(super) async fn remove_from_board(
-    State(api): State<Arc<Api>>,
-    path::BoardId(board): path::BoardId,
-    path::Player(player): path::Player,
-    request: Request,
+    api: Arc<Api>,
+    mut request: Request,
 ) -> Result<Response, Problem> {
+    let board = path::board(&request)?;
+    let player = path::player(&mut request)?;
     let (season, _, writing) = Writing::of_ranking(request, &[], api.request_timeout).await?;
     let (name, player) = (board.as_str(), player.as_str());
     let change = match season.as_deref() {
@@ -104,10 +100,10 @@ pub(super) async fn remove_from_board(
 
 /// `DELETE /v1/players/{player}`: removes the player from all boards.
 pub(super) async fn remove_from_all(
-    State(api): State<Arc<Api>>,
-    path::Player(player): path::Player,
-    request: Request,
+    api: Arc<Api>,
+    mut request: Request,
 ) -> Result<Response, Problem> {
+    let player = path::player(&mut request)?;
     let (_, writing) = Writing::of(request, &[], api.request_timeout).await?;
     let player = player.as_str();
     let change = Change::RemovePlayer { board: None, player };
@@ -140,11 +136,8 @@ struct Renamed<'a> {
 }
 
 /// `PATCH /v1/players/{player}`: renames the player on all boards.
-pub(super) async fn rename(
-    State(api): State<Arc<Api>>,
-    path::Player(player): path::Player,
-    request: Request,
-) -> Result<Response, Problem> {
+pub(super) async fn rename(api: Arc<Api>, mut request: Request) -> Result<Response, Problem> {
+    let player = path::player(&mut request)?;
     let (mut params, writing) = Writing::of(request, &["player"], api.request_timeout).await?;
     let to = names::for_one(&api, writing.deadline, params.player("player")?).await?;
     let change = Change::RenamePlayer { player: player.as_str(), to: to.as_str() };

@@ -2,8 +2,6 @@
 
 use std::sync::Arc;
 
-use axum::extract::{Request, State};
-use axum::response::Response;
 use http::StatusCode;
 use leaderboard_app_state::ranking::standings::Scores;
 use leaderboard_app_state::rules::Order;
@@ -13,6 +11,7 @@ use serde::Serialize;
 use serde_json::json;
 
 use super::view::{Head, Looking, View, describe_season};
+use crate::edge::body::{Request, Response};
 use crate::rest::freshness::PARAMETER;
 use crate::rest::openapi::Document;
 use crate::rest::params::Params;
@@ -56,11 +55,8 @@ struct Distribution<'a> {
 }
 
 /// `GET /v1/boards/{board}/distribution`
-pub(super) async fn distribution(
-    State(api): State<Arc<Api>>,
-    path::BoardId(board): path::BoardId,
-    request: Request,
-) -> Result<Response, Problem> {
+pub(super) async fn distribution(api: Arc<Api>, request: Request) -> Result<Response, Problem> {
+    let board = path::board(&request)?;
     let mut params = Params::of_query(request.uri().query(), &["buckets", "season", PARAMETER])?;
     let looking = Looking::of(&request, &mut params, api.request_timeout)?;
     let count = params.integer("buckets", 1..=BUCKETS_MAX)?.unwrap_or(BUCKETS);

@@ -3,8 +3,6 @@
 use std::io::{self, Write};
 use std::sync::Arc;
 
-use axum::extract::{Request, State};
-use axum::response::Response;
 use clap::ValueEnum;
 use http::HeaderValue;
 use http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
@@ -13,6 +11,7 @@ use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::json;
 
 use super::view::{Looking, View, describe_season};
+use crate::edge::body::{Request, Response};
 use crate::rest::backup::Pieces;
 use crate::rest::freshness::PARAMETER;
 use crate::rest::openapi::Document;
@@ -29,11 +28,8 @@ pub(crate) const EXPORTS_MAX: usize = 8;
 const PIECE_BYTES: usize = 64 << 10;
 
 /// Sends the ranking as it is now. Later changes do not affect the file, and do not wait for it.
-pub(super) async fn export(
-    State(api): State<Arc<Api>>,
-    path::BoardId(board): path::BoardId,
-    request: Request,
-) -> Result<Response, Problem> {
+pub(super) async fn export(api: Arc<Api>, request: Request) -> Result<Response, Problem> {
+    let board = path::board(&request)?;
     let mut params = Params::of_query(request.uri().query(), &["format", "season", PARAMETER])?;
     let looking = Looking::of(&request, &mut params, api.request_timeout)?;
     let format = choice(&mut params, "format")?.unwrap_or(Format::Csv);

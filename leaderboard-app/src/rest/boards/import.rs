@@ -2,8 +2,6 @@
 
 use std::sync::Arc;
 
-use axum::extract::{Request, State};
-use axum::response::Response;
 use http::header::{CONTENT_ENCODING, CONTENT_TYPE};
 use http::{HeaderMap, StatusCode};
 use leaderboard_app_state::board::Submission;
@@ -18,6 +16,7 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 use super::export::choice;
 use super::scores::check_season;
 use super::writing::{Writing, problem_of};
+use crate::edge::body::{Request, Response};
 use crate::rest::openapi::Document;
 use crate::rest::params::Params;
 use crate::rest::problem::{Code, Problem};
@@ -81,11 +80,8 @@ struct Refused {
 }
 
 /// Reads the whole file before anything counts.
-pub(super) async fn import(
-    State(api): State<Arc<Api>>,
-    path::BoardId(board): path::BoardId,
-    request: Request,
-) -> Result<Response, Problem> {
+pub(super) async fn import(api: Arc<Api>, request: Request) -> Result<Response, Problem> {
+    let board = path::board(&request)?;
     let (head, body) = request.into_parts();
     let writing = Writing::begin(&head.headers, api.request_timeout)?;
     let allowed =
@@ -286,8 +282,8 @@ mod tests {
     use super::*;
 
     async fn told(problem: &Problem) -> Value {
-        let body = axum::body::to_bytes(problem.render(None).into_body(), usize::MAX).await;
-        serde_json::from_slice(&body.unwrap()).unwrap()
+        let body = http_body_util::BodyExt::collect(problem.render(None)).await;
+        serde_json::from_slice(&body.unwrap().to_bytes()).unwrap()
     }
 
     #[tokio::test]

@@ -3,8 +3,6 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
-use axum::extract::{Request, State};
-use axum::response::Response;
 use http::StatusCode;
 use leaderboard_app_state::ranking::standings::Row;
 use leaderboard_app_state::rules::{Order, Ranking};
@@ -15,6 +13,7 @@ use serde_json::json;
 
 use super::view::{Head, Looking, RowJson, View, describe_season};
 use super::writing::read_object;
+use crate::edge::body::{Request, Response};
 use crate::rest::freshness::PARAMETER;
 use crate::rest::openapi::Document;
 use crate::rest::params::{Params, player_called};
@@ -58,12 +57,9 @@ fn percent(part: u64, of: u64) -> f64 {
 }
 
 /// `GET /v1/boards/{board}/players/{player}`
-pub(super) async fn one(
-    State(api): State<Arc<Api>>,
-    path::BoardId(board): path::BoardId,
-    path::Player(player): path::Player,
-    request: Request,
-) -> Result<Response, Problem> {
+pub(super) async fn one(api: Arc<Api>, mut request: Request) -> Result<Response, Problem> {
+    let board = path::board(&request)?;
+    let player = path::player(&mut request)?;
     let mut params = Params::of_query(request.uri().query(), &["season", PARAMETER])?;
     let looking = Looking::of(&request, &mut params, api.request_timeout)?;
     let line = |view: View<'_>| {
@@ -96,11 +92,8 @@ struct Group<'a> {
 
 /// `POST /v1/boards/{board}/players:batchGet`: a read, although it is a `POST`, because a list of
 /// so many names does not fit into a path.
-pub(super) async fn several(
-    State(api): State<Arc<Api>>,
-    path::BoardId(board): path::BoardId,
-    mut request: Request,
-) -> Result<Response, Problem> {
+pub(super) async fn several(api: Arc<Api>, mut request: Request) -> Result<Response, Problem> {
+    let board = path::board(&request)?;
     let mut params = Params::of_query(request.uri().query(), &["season", PARAMETER])?;
     let looking = Looking::of(&request, &mut params, api.request_timeout)?;
     let body = std::mem::take(request.body_mut());

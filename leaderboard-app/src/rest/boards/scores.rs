@@ -2,8 +2,6 @@
 
 use std::sync::Arc;
 
-use axum::extract::{Request, State};
-use axum::response::Response;
 use http::StatusCode;
 use leaderboard_app_state::board::Submission;
 use leaderboard_app_state::log::change::{Change, SCORES_MAX};
@@ -12,10 +10,11 @@ use leaderboard_app_state::rules::{METADATA_BYTES_MAX, SeasonName, SeasonNameErr
 use leaderboard_app_state::types::{BoardId, Player, Score};
 use raft_grpc::LogPosition;
 use schemars::JsonSchema;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::writing::{Writing, problem_of};
+use crate::edge::body::{Request, Response};
 use crate::rest::openapi::Document;
 use crate::rest::params::Params;
 use crate::rest::problem::{Code, Problem};
@@ -136,6 +135,21 @@ impl Sent {
         Self::of_player(player, params)
     }
 
+    /// Parses a valid score in its usual form, several times faster than [`Self::read`], which
+    /// knows all other forms and can say what is wrong.
+    fn plain(json: &str) -> Option<Self> {
+        #[derive(Deserialize)]
+        #[serde(deny_unknown_fields)]
+        struct Plain<'a> {
+            player: &'a str,
+            score: i64,
+        }
+        // serde would take an array too.
+        let Plain { player, score } =
+            serde_json::from_str(json).ok().filter(|_| json.starts_with('{'))?;
+        Some(Self { player: Player::new(player).ok()?, score: Score::new(score)?, metadata: None })
+    }
+
     /// Parses the score of a player whose name is known.
     pub(super) fn of_player(player: Player, params: &mut Params) -> Result<Self, Problem> {
         let score = params.score("score")?.ok_or_else(|| params.missing("score"))?;
@@ -194,11 +208,8 @@ impl Sent {
 }
 
 /// `POST /v1/boards/{board}/scores`: submits one score, or several that are decided independently.
-pub(super) async fn submit(
-    State(api): State<Arc<Api>>,
-    path::BoardId(board): path::BoardId,
-    request: Request,
-) -> Result<Response, Problem> {
+pub(super) async fn submit(api: Arc<Api>, request: Request) -> Result<Response, Problem> {
+    let board = path::board(&request)?;
     let allowed = &["player", "score", "metadata", "scores", "season"];
     let (mut params, writing) = Writing::of(request, allowed, api.request_timeout).await?;
     let season = params.text("season")?;
@@ -278,7 +289,8 @@ impl Reason {
 /// Parses the scores of a request that has several. One that cannot be read does not affect the
 /// others.
 fn read_several(params: &mut Params) -> Result<Option<Vec<Result<Sent, Unfit>>>, Problem> {
-    let rows = params.each("scores", SCORES_MAX, Sent::NAMES, Sent::read, Unfit::new)?;
+    let rows =
+        params.each("scores", SCORES_MAX, Sent::NAMES, Sent::plain, Sent::read, Unfit::new)?;
     if rows.is_some() && Sent::NAMES.iter().any(|name| params.has(name)) {
         return Err(Problem::refused(
             Code::ConflictingParameters,
@@ -347,4 +359,30 @@ pub(super) fn describe(document: &mut Document) {
         ])
         .answers(StatusCode::OK, "The result of the score, or of each score", &Told::One(Receipt::EXAMPLE))
         .end();
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_shortcut_takes_only_what_the_full_parser_reads_alike() {
+        let players =
+            [r#""a""#, r#""é ""#, r#""a\n""#, r#""\u0061""#, r#""""#, "\"\u{7f}\"", "1", "null"];
+        let scores =
+            ["7", "-7", "-0", "7.0", "7.5", "1e2", "9223372036854775807", r#""7""#, "null"];
+        let mut taken = 0;
+        for (player, score) in players.iter().flat_map(|it| scores.map(|score| (it, score))) {
+            assert!(Sent::plain(&format!("[{player},{score}]")).is_none());
+            for more in ["", r#","score":1"#, r#","metadata":1"#, r#","other":1"#] {
+                let json = format!(r#"{{"score":{score}, "player":{player}{more}}}"#);
+                let Some(plain) = Sent::plain(&json) else { continue };
+                let mut params = Params::new(Sent::NAMES);
+                params.add_json(json.as_bytes()).unwrap();
+                assert_eq!(plain.submission(), Sent::read(&mut params).unwrap().submission());
+                taken += 1;
+            }
+        }
+        assert_eq!(taken, 4);
+    }
 }

@@ -2,8 +2,6 @@
 
 use std::time::Duration;
 
-use axum::extract::Request;
-use axum::response::Response;
 use leaderboard_app_state::board::Board;
 use leaderboard_app_state::ranking::standings::{Row, Scores};
 use leaderboard_app_state::types::BoardId;
@@ -13,6 +11,7 @@ use serde::Serialize;
 use serde_json::json;
 use serde_json::value::RawValue;
 
+use crate::edge::body::{Request, Response};
 use crate::rest::Api;
 use crate::rest::openapi::{Operation, name_schema};
 use crate::rest::params::Params;

@@ -2,8 +2,6 @@
 
 use std::sync::Arc;
 
-use axum::extract::{Request, State};
-use axum::response::Response;
 use http::header::LINK;
 use http::{HeaderName, HeaderValue, StatusCode};
 use leaderboard_app_state::ranking::standings::{Place, Row};
@@ -14,6 +12,7 @@ use serde::Serialize;
 use serde_json::json;
 
 use super::view::{Head, Looking, RowJson, View, describe_season};
+use crate::edge::body::{Request, Response};
 use crate::rest::cursor::Cursor;
 use crate::rest::freshness::PARAMETER;
 use crate::rest::openapi::Document;
@@ -57,11 +56,8 @@ struct Page<'a> {
 }
 
 /// `GET /v1/boards/{board}/top`
-pub(super) async fn top(
-    State(api): State<Arc<Api>>,
-    path::BoardId(board): path::BoardId,
-    request: Request,
-) -> Result<Response, Problem> {
+pub(super) async fn top(api: Arc<Api>, request: Request) -> Result<Response, Problem> {
+    let board = path::board(&request)?;
     let mut params =
         Params::of_query(request.uri().query(), &["n", "cursor", "season", PARAMETER])?;
     let looking = Looking::of(&request, &mut params, api.request_timeout)?;
@@ -121,11 +117,8 @@ pub(super) fn link_to(next: &str) -> (HeaderName, HeaderValue) {
 }
 
 /// `GET /v1/boards/{board}/ranks`: the rows from one rank to another, both included.
-pub(super) async fn ranks(
-    State(api): State<Arc<Api>>,
-    path::BoardId(board): path::BoardId,
-    request: Request,
-) -> Result<Response, Problem> {
+pub(super) async fn ranks(api: Arc<Api>, request: Request) -> Result<Response, Problem> {
+    let board = path::board(&request)?;
     let mut params = Params::of_query(request.uri().query(), &["from", "to", "season", PARAMETER])?;
     let looking = Looking::of(&request, &mut params, api.request_timeout)?;
     let from = params.integer("from", 1..=Score::MAX.get())?.unwrap_or(1);
@@ -139,12 +132,9 @@ pub(super) async fn ranks(
 }
 
 /// `GET /v1/boards/{board}/players/{player}/around`: a player and his neighbours.
-pub(super) async fn around(
-    State(api): State<Arc<Api>>,
-    path::BoardId(board): path::BoardId,
-    path::Player(player): path::Player,
-    request: Request,
-) -> Result<Response, Problem> {
+pub(super) async fn around(api: Arc<Api>, mut request: Request) -> Result<Response, Problem> {
+    let board = path::board(&request)?;
+    let player = path::player(&mut request)?;
     let mut params =
         Params::of_query(request.uri().query(), &["above", "below", "season", PARAMETER])?;
     let looking = Looking::of(&request, &mut params, api.request_timeout)?;

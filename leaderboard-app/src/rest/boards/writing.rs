@@ -2,9 +2,6 @@
 
 use std::time::Duration;
 
-use axum::body::Body;
-use axum::extract::Request;
-use axum::response::Response;
 use bytes::Bytes;
 use http::HeaderMap;
 use leaderboard_app_state::idempotency::IdempotencyKey;
@@ -16,6 +13,7 @@ use raft_grpc::LogPosition;
 use serde::Serialize;
 use xxhash_rust::xxh3::xxh3_128_with_seed;
 
+use crate::edge::body::{Body, Request, Response};
 use crate::rest::params::Params;
 use crate::rest::problem::{Code, Problem};
 use crate::rest::request::{self, Deadline, Media};

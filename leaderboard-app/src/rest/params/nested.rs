@@ -47,19 +47,27 @@ impl Params {
 
     /// The result of `read` for the members of each object in a list of 1 to `max`, if it was
     /// given. For an item that cannot be read, it is that of `unfit` for the problem and the item.
+    /// `shortcut` gets the JSON of each item first, and may return what `read` would.
     pub(crate) fn each<T, E>(
         &mut self,
         name: &str,
         max: usize,
         allowed: &'static [&'static str],
+        shortcut: impl Fn(&str) -> Option<T>,
         read: impl Fn(&mut Self) -> Result<T, Problem>,
         unfit: impl Fn(Problem, &str) -> E,
     ) -> Result<Option<Vec<Result<T, E>>>, Problem> {
-        self.list(name, 1..=max, "objects", |value, name| {
-            let item = object_in(&value, name, allowed).and_then(|mut item| read(&mut item));
-            let json = if let Value::Other(json) = &value { json } else { "" };
-            Ok(item.map_err(|problem| unfit(problem, json)))
-        })
+        self.list(
+            name,
+            1..=max,
+            "objects",
+            |json| shortcut(json).map(Ok),
+            |value, name| {
+                let item = object_in(&value, name, allowed).and_then(|mut item| read(&mut item));
+                let json = if let Value::Other(json) = &value { json } else { "" };
+                Ok(item.map_err(|problem| unfit(problem, json)))
+            },
+        )
     }
 
     /// The strings in a list of that length, if it was given, each with its name in errors.
@@ -68,10 +76,16 @@ impl Params {
         name: &str,
         length: RangeInclusive<usize>,
     ) -> Result<Option<Vec<(String, String)>>, Problem> {
-        self.list(name, length, "strings", |value, name| match value {
-            Value::String(text) => Ok((name, text)),
-            other => Err(wrong_type(&name, "a string", &other)),
-        })
+        self.list(
+            name,
+            length,
+            "strings",
+            |_| None,
+            |value, name| match value {
+                Value::String(text) => Ok((name, text)),
+                other => Err(wrong_type(&name, "a string", &other)),
+            },
+        )
     }
 
     fn list<T>(
@@ -79,6 +93,7 @@ impl Params {
         name: &str,
         length: RangeInclusive<usize>,
         of: &str,
+        shortcut: impl Fn(&str) -> Option<T>,
         read: impl Fn(Value, String) -> Result<T, Problem>,
     ) -> Result<Option<Vec<T>>, Problem> {
         let text = match self.take(name) {
@@ -96,6 +111,9 @@ impl Params {
             return Err(Problem::refused(Code::OutOfRange, detail));
         }
         let item = |(at, item): (usize, &&RawValue)| {
+            if let Some(item) = shortcut(item.get()) {
+                return Ok(item);
+            }
             let name = format!("{name}[{at}]");
             read(Value::of_json(item.get()).ok_or_else(|| no_string(&name))?, name)
         };
@@ -165,7 +183,8 @@ mod tests {
     fn errors_name_the_item() {
         let list = |body: &str| {
             let read = |item: &mut Params| item.integer("n", 0..=9);
-            let items = params(body)?.each("list", 3, &["n"], read, |problem, _| problem)?;
+            let items =
+                params(body)?.each("list", 3, &["n"], |_| None, read, |problem, _| problem)?;
             items.unwrap().into_iter().collect::<Result<Vec<_>, _>>()
         };
         assert_eq!(list(r#"{"list":[{"n":1},{}]}"#).unwrap(), [Some(1), None]);

@@ -13,6 +13,9 @@ pub(crate) enum NotWhole {
 /// The whole number in a text; `None` if it does not fit.
 pub(crate) fn whole(text: &str) -> Result<Option<i64>, NotWhole> {
     let unsigned = text.strip_prefix('-').unwrap_or(text);
+    if are_digits(unsigned) {
+        return Ok(text.parse().ok());
+    }
     let (mantissa, exponent) = match unsigned.split_once(['e', 'E']) {
         Some((mantissa, exponent)) => (mantissa, exponent_in(exponent)?),
         None => (unsigned, 0),

@@ -5,13 +5,13 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use axum::body::Body;
 use bytes::Bytes;
 use futures_util::stream::{self, StreamExt as _};
 use tokio::sync::watch;
 
 use super::feed::{Feed, Resume, Step};
 use super::messages;
+use crate::edge::body::Body;
 use crate::rest::events::Listener;
 
 /// The delay before a client reconnects after its stream has ended: the first value, plus up to the

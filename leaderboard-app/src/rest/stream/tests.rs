@@ -1,6 +1,5 @@
 //! Clients that are slow, or come from another node. The tests make every step of the node.
 
-use axum::body::Body;
 use bytes::Bytes;
 use http_body_util::BodyExt as _;
 use leaderboard_app_state::board::Submission;
@@ -15,6 +14,7 @@ use super::delta::tests::{Row, change, data, rows};
 use super::feed::Feed;
 use super::list::List;
 use super::*;
+use crate::edge::body::Body;
 
 struct Node {
     raft: RaftHandle<Leaderboard>,

@@ -1,6 +1,6 @@
 //! Packed idempotency keys. Programs make most keys, from 16 random bytes as hexadecimal digits.
 
-use bytes::BufMut;
+use bytes::{Buf as _, BufMut};
 
 use super::KEY_CHARACTERS_MAX;
 use crate::encoding::codec;
@@ -12,6 +12,7 @@ const FORMS: [&[u8]; 2] =
 /// The first byte of a key with a form is this plus the place of the form in [`FORMS`]. A smaller
 /// first byte is a length.
 const HAS_FORM: u8 = 0xf0;
+const DIGITS: &[u8; 16] = b"0123456789abcdef";
 
 /// A key: its form and 16 bytes, or its length and its text. Only equal texts give equal keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -57,11 +58,16 @@ impl<'a> PackedKey<'a> {
             return bytes.put_slice(self.0);
         };
         bytes.put_u8(form.len() as u8);
-        let mut digits = self.0[1..].iter().flat_map(|byte| [byte >> 4, byte & 0xf]);
-        for character in form {
-            let digit = if *character == b'x' { digits.next() } else { None };
-            bytes.put_u8(digit.map_or(*character, |digit| b"0123456789abcdef"[usize::from(digit)]));
+        let mut text = [0; KEY_CHARACTERS_MAX];
+        let mut number = (&self.0[1..]).get_u128();
+        for (to, &character) in text.iter_mut().zip(form) {
+            *to = character;
+            if character == b'x' {
+                number = number.rotate_left(4);
+                *to = DIGITS[number as usize & 0xf];
+            }
         }
+        bytes.put_slice(&text[..form.len()]);
     }
 }
 
@@ -70,11 +76,18 @@ fn digits_of(form: &[u8], text: &[u8]) -> Option<u128> {
     if text.len() != form.len() {
         return None;
     }
-    form.iter().zip(text).try_fold(0, |number, (form, character)| match (form, character) {
-        (b'x', b'0'..=b'9') => Some(number << 4 | u128::from(character - b'0')),
-        (b'x', b'a'..=b'f') => Some(number << 4 | u128::from(character - b'a' + 10)),
-        _ => (form == character && *form != b'x').then_some(number),
-    })
+    // No branch depends on a digit: digits are random, so the processor would guess half of them wrong.
+    let (mut number, mut fits) = (0, true);
+    for (&form, &character) in form.iter().zip(text) {
+        if form == b'x' {
+            let digit = ((character & 0xf) + 9 * (character >> 6)) & 0xf;
+            fits &= DIGITS[usize::from(digit)] == character;
+            number = number << 4 | u128::from(digit);
+        } else {
+            fits &= form == character;
+        }
+    }
+    fits.then_some(number)
 }
 
 #[cfg(test)]
@@ -86,7 +99,7 @@ mod tests {
     proptest! {
         #[test]
         fn every_text_comes_back(
-            text in "[ -~]{1,128}|lb-[0-9a-f]{32}|lb-[0-9a-fA-Fx]{32}|[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}",
+            text in "[ -~]{1,128}|lb-[0-9a-f]{32}|lb-[0-9a-f]{31}[ -~]|[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}",
         ) {
             PackedKey::with(&text, |key| {
                 let mut bytes = Vec::new();

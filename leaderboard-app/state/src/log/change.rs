@@ -55,6 +55,11 @@ mod kind {
 /// The newest kind of command, votes included.
 pub(crate) const KIND_MAX: u8 = kind::REMOVE_FROM_SEASON;
 
+/// Whether the command submits scores, and is too short for more than about a dozen.
+pub(crate) fn submits_few(command: &[u8]) -> bool {
+    matches!(command, [_, kind::SUBMIT, ..]) && command.len() <= 160
+}
+
 /// The maximum number of scores in one command.
 pub const SCORES_MAX: usize = 1000;
 

@@ -69,7 +69,8 @@ impl Command {
     #[must_use]
     pub fn encode(&self) -> Bytes {
         let Self::AddVote(AddVote { board, player, delta, idempotency }) = self;
-        let mut bytes = vec![VERSION, KIND_ADD_VOTE];
+        let mut bytes = Vec::with_capacity(128); // Enough for most votes.
+        bytes.extend_from_slice(&[VERSION, KIND_ADD_VOTE]);
         codec::put_short_text(&mut bytes, board.as_str());
         codec::put_short_text(&mut bytes, player.as_str());
         bytes.extend_from_slice(&delta.get().to_le_bytes());

@@ -38,7 +38,7 @@ impl Texts {
         if let [IS_LONG, a, b, c, d, ..] = *cell {
             return self.long.bytes(u32::from_le_bytes([a, b, c, d]));
         }
-        let len = cell.iter().position(|byte| *byte == 0).unwrap_or(cell.len());
+        let len = cell.len() - u128::from_le_bytes(*cell).leading_zeros() as usize / 8;
         Some(&cell[..len])
     }
 
