@@ -1,4 +1,4 @@
-//! Coverage chooses what `tests/envelopes.rs` draws at random: a life of a node, in which peers, clients, clocks and
+//! Coverage chooses what `tests/search/envelopes.rs` draws at random: a life of a node, in which peers, clients, clocks and
 //! its disk say whatever they like. It is lived and judged in the same way.
 //!
 //! Four bytes are the seed of where it begins, and each four that follow the seed of one thing that happens: so one of
@@ -7,7 +7,7 @@
 #![no_main]
 #![allow(unreachable_pub, reason = "modules of a test are nobody's library")]
 
-#[path = "../../tests/envelopes"]
+#[path = "../../tests/search/envelopes"]
 mod envelopes {
     pub mod driven;
     pub mod life;

@@ -295,8 +295,7 @@ impl<W: Workload> Simulation<W> {
 
     /// Runs the next event on the agenda or the next timer of a node, whichever comes first.
     fn one_event(&mut self) {
-        self.report.events += 1;
-        self.check_that_it_does_not_drown();
+        self.count_event();
         let running = self.cluster.members.keys().copied().filter(|&id| self.runs(id));
         let timer = running.map(|id| (self.cluster.deadline(id), id)).min();
         let next = self.agenda.next_at();
@@ -355,7 +354,6 @@ impl<W: Workload> Simulation<W> {
 mod tests {
     use bytes::Bytes;
 
-    use super::any_workload::AnyWorkload;
     use super::*;
     use crate::digest_machine::DigestMachine;
     use crate::machine::Operation;
@@ -383,14 +381,10 @@ mod tests {
     #[test]
     #[should_panic(expected = "the run drowns: 1000001 events since chaos ended")]
     fn a_run_in_which_one_message_makes_another_ends() {
-        // Of the type that is compiled in any case.
-        let idle = AnyWorkload(Box::new(Idle));
-        let mut simulation = Simulation::new(&Plan::new(1, 0), idle, Watch::default());
+        let mut simulation = Simulation::new(&Plan::new(1, 0), Idle, Watch::default());
         simulation.chaos = false;
-        simulation.agenda = Agenda::default();
         for _ in 0..=EVENTS_MAX {
-            simulation.later(Duration::ZERO, Happening::Heal(1));
-            simulation.one_event();
+            simulation.count_event();
         }
     }
 }

@@ -41,7 +41,7 @@ const PLACES: [&str; 17] = [
     "tests/README.md",
     "tests/service/docs/commands",
     "tests/golden/README.md",
-    "tests/model/README.md",
+    "tests/search/model/README.md",
     "tests/mutants/README.md",
 ];
 

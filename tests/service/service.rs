@@ -23,7 +23,7 @@ mod real;
 mod registers;
 
 /// Each test has a cluster of processes and clients; more tests would delay each other's heartbeats.
-const THREADS: usize = 2;
+const THREADS: usize = 3;
 
 /// Runs the tests. If a test has started this program again, it is the program `leaderboard` instead.
 fn main() -> ExitCode {
@@ -44,7 +44,11 @@ fn main() -> ExitCode {
         durability::trials(),
         docs::trials(),
     ];
-    libtest_mimic::run(&arguments, groups.into_iter().flatten().collect()).exit_code()
+    // The groups take turns: browsers need the processors, while most other tests wait.
+    let mut trials: Vec<_> =
+        groups.into_iter().flat_map(|group| group.into_iter().enumerate()).collect();
+    trials.sort_by_key(|(turn, _)| *turn);
+    libtest_mimic::run(&arguments, trials.into_iter().map(|(_, trial)| trial).collect()).exit_code()
 }
 
 type Running<'a> = Pin<Box<dyn Future<Output = real::Result<()>> + 'a>>;

@@ -92,7 +92,9 @@ async fn who_asks_first_is_refused_before_the_body() {
 }
 
 async fn all_bodies_together_are_bounded(way: Way) {
-    let node = Node::start(|_| Act::Hang).await;
+    let answer = Arc::new(Notify::new());
+    let held = Arc::clone(&answer);
+    let node = Node::start(move |_| Act::Wait(Arc::clone(&held), "a")).await;
     let mut config = config(&[&node]);
     config.bodies_bytes_max = 1000;
     let front = way.with(config, &[&node]).await;
@@ -102,14 +104,10 @@ async fn all_bodies_together_are_bounded(way: Way) {
         until("the first to be at the node", || !node.seen().is_empty()).await;
         front.post("/", &body).await.assert_problem(503, "overloaded", "not_applied", "safe");
         node.behave(|_| Act::ok("a"));
+        answer.notify_one();
     };
-    tokio::select! {
-        _ = first => unreachable!("its node hangs"),
-        () = second => {}
-    }
-    // The first client has disconnected, which frees its share.
-    let retrying = async { while front.post("/", &body).await.status != 200 {} };
-    within("room for a body", retrying).await;
+    assert_eq!(tokio::join!(first, second).0.status, 200);
+    assert_eq!(front.post("/", &body).await.status, 200, "the first one has freed its share");
 }
 
 #[tokio::test]
@@ -235,10 +233,12 @@ async fn the_end_does_not_wait_for_ever(way: Way) {
 }
 
 async fn a_client_that_leaves_is_forgotten(way: Way) {
+    // At its deadline: until then, it looks like a client that has closed only its half.
     let node = Node::start(|_| Act::Hang).await;
     let front = way.before(&[&node]).await;
     let mut raw = Raw::connect(front.address).await;
-    raw.send("POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 0\r\n\r\n").await;
+    raw.send("POST / HTTP/1.1\r\nHost: a\r\nRequest-Timeout: 1s\r\nContent-Length: 0\r\n\r\n")
+        .await;
     until("the request to be at the node", || !node.seen().is_empty()).await;
     drop(raw);
     let forgotten = async {

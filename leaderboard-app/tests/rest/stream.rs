@@ -95,6 +95,8 @@ async fn what_cannot_be_followed_is_refused() {
     let deadline = Instant::now() + PATIENCE;
     while Follower::start(server.client.0, DEFAULT, None).await.is_err() {
         assert!(Instant::now() < deadline, "a place is free again");
+        // The node notices that a client has left when it writes to it.
+        server.client.vote("a", 1).await;
         tokio::time::sleep(PAUSE).await;
     }
 }

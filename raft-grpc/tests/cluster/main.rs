@@ -9,6 +9,7 @@ mod members;
 mod network;
 mod released;
 mod removal;
+mod safety;
 mod saved_state;
 mod shutdown;
 mod snapshots;

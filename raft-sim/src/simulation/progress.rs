@@ -318,9 +318,10 @@ impl<W: Workload> Simulation<W> {
         self.timeout().div_f64(rate.min(1.0))
     }
 
-    /// Fails if there are too many events. Nodes that answer each message with another one, or with
-    /// two, would fill all the time, so that no deadline ever passes.
-    pub(super) fn check_that_it_does_not_drown(&self) {
+    /// Counts an event, and fails if there are too many. Nodes that answer each message with another
+    /// one, or with two, would fill all the time, so that no deadline ever passes.
+    pub(super) fn count_event(&mut self) {
+        self.report.events += 1;
         let events = self.report.events - self.events_of_chaos;
         assert!(
             self.chaos || events <= EVENTS_MAX,

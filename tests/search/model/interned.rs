@@ -17,6 +17,14 @@ impl Hasher for Mix {
         bytes.iter().for_each(|&byte| self.write_u64(byte.into()));
     }
 
+    fn write_u32(&mut self, number: u32) {
+        self.write_u64(number.into());
+    }
+
+    fn write_usize(&mut self, number: usize) {
+        self.write_u64(number as u64);
+    }
+
     fn write_u64(&mut self, number: u64) {
         let product = u128::from(self.0 ^ number ^ 0x9e37_79b9_7f4a_7c15) * 0xd6e8_feb8_6659_fd93;
         self.0 = (product >> 64) as u64 ^ product as u64;
@@ -27,13 +35,13 @@ pub type Quick = BuildHasherDefault<Mix>;
 
 /// A set of values, each with its number.
 pub struct Interned<K, V> {
-    numbers: HashMap<K, u32>,
+    numbers: HashMap<K, u32, Quick>,
     pub values: Vec<V>,
 }
 
 impl<K: Eq + Hash, V> Interned<K, V> {
     pub fn new() -> Self {
-        Self { numbers: HashMap::new(), values: Vec::new() }
+        Self { numbers: HashMap::default(), values: Vec::new() }
     }
 
     /// Returns the number of the value with this key, and whether it is new.

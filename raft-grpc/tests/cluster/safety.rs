@@ -2,15 +2,14 @@
 //! slow links.
 
 mod founding;
-#[path = "../harness/mod.rs"]
-mod harness;
 mod links;
 mod replacement;
 mod rollback;
 mod wire;
 
-use harness::{Cluster, Counter, PATIENCE, id, number_command, wait_for};
 use raft_grpc::{OrderError, RaftHandle};
+
+use crate::harness::{Cluster, Counter, PATIENCE, id, number_command, wait_for};
 
 /// Adds 1 `times` times, with a hundred clients.
 fn count(cluster: &Cluster, at: usize, times: u64) {

@@ -4,8 +4,8 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 
+use super::wire::Wires;
 use crate::harness::{Cluster, number_command, wait_for};
-use crate::wire::Wires;
 
 /// Writes commands of `command` bytes over slow links for a while, from all nodes. Returns the
 /// number of applied commands and the number of elections.

@@ -1,8 +1,8 @@
 //! Founding clusters with different lists of peers, with outdated addresses, or beside another
 //! cluster.
 
+use super::{count, order};
 use crate::harness::{Cluster, PATIENCE, address, id};
-use crate::{count, order};
 use raft_grpc::{Consistency, Fatal};
 
 /// The sum that a linearizable read returns.

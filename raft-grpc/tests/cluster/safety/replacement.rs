@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::{catches_up, count, order, replace};
 use crate::harness::{Cluster, PATIENCE, id, number_command, wait_for};
-use crate::{catches_up, count, order, replace};
 use raft_grpc::{Fatal, LogIndex, NodeConfig, RoleKind};
 
 /// One of three nodes is down while the others acknowledge writes. Then all nodes fail, one of the

@@ -13,7 +13,7 @@
 
 #![allow(unreachable_pub, reason = "a module of a test is nobody's library")]
 
-#[path = "harness/leaderboard/mod.rs"]
+#[path = "../harness/leaderboard/mod.rs"]
 mod leaderboard;
 
 use std::io::Write as _;

@@ -1,0 +1,100 @@
+//! State machines for real nodes can be simulated, also those with a disk of their own.
+
+use std::cell::Cell;
+use std::io::{self, Read};
+
+use raft_sim::machine::{Bytes, LogPosition, NodeMachine, Operation, Workload};
+use raft_sim::simulation::{Plan, Watch, simulate};
+use raft_state_machine::{AppliedEntry, Capture, RestoreError};
+
+/// Counts commands. `saved` is on the disk: the count as of an entry.
+#[derive(Default)]
+struct Counter {
+    count: u64,
+    saved: (LogPosition, u64),
+}
+
+impl raft_state_machine::StateMachine for Counter {
+    fn apply(&mut self, _: &AppliedEntry) -> Bytes {
+        self.count += 1;
+        Bytes::copy_from_slice(&self.count.to_be_bytes())
+    }
+
+    fn end_batch(&mut self, applied: LogPosition) -> io::Result<()> {
+        // Not each batch is worth a sync.
+        if applied.index.0.is_multiple_of(5) {
+            self.saved = (applied, self.count);
+        }
+        Ok(())
+    }
+
+    fn saved(&self) -> LogPosition {
+        self.saved.0
+    }
+
+    fn snapshot(&self) -> Capture {
+        self.count.to_be_bytes().to_vec().into()
+    }
+
+    fn restore(&self, snapshot: &mut dyn Read) -> Result<Self, RestoreError> {
+        let mut count = [0; 8];
+        snapshot.read_exact(&mut count)?;
+        Ok(Self { count: u64::from_be_bytes(count), ..Self::default() })
+    }
+}
+
+/// With the function that a crash calls, if the machine has a disk.
+struct Clients(Option<fn(&mut Counter)>);
+
+impl Workload for Clients {
+    type Machine = NodeMachine<Counter>;
+
+    fn machine(&self) -> Self::Machine {
+        let answer = |counter: &Counter, _: &Bytes| counter.count.to_be_bytes().to_vec().into();
+        let machine = NodeMachine::new(Counter::default(), answer);
+        match self.0 {
+            Some(crash) => machine.with_disk(crash),
+            None => machine,
+        }
+    }
+
+    fn next(&self, _client: u64, _number: u64, random: &mut fastrand::Rng) -> Operation {
+        match random.bool() {
+            true => Operation::Query(Bytes::new()),
+            false => Operation::Write { command: Bytes::new(), repeatable: false },
+        }
+    }
+
+    fn decides(&self, _command: &Bytes, _response: &Bytes) -> bool {
+        true
+    }
+}
+
+fn run(crash: Option<fn(&mut Counter)>) {
+    for seed in 1..=20 {
+        let report = simulate(&Plan::new(seed, 1_000), Clients(crash), Watch::default());
+        assert!(report.committed > 0, "seed {seed}");
+    }
+}
+
+#[test]
+fn a_state_machine_for_nodes_can_be_simulated() {
+    run(None);
+}
+
+#[test]
+fn a_state_on_a_disk_outlives_a_crash() {
+    thread_local!(static OUTLIVED: Cell<u64> = const { Cell::new(0) });
+    run(Some(|counter| {
+        counter.count = counter.saved.1;
+        OUTLIVED.set(OUTLIVED.get() + u64::from(counter.count > 0));
+    }));
+    let outlived = OUTLIVED.get();
+    assert!(outlived >= 10, "only {outlived} crashes left something");
+}
+
+#[test]
+#[should_panic(expected = "State Machine Safety")]
+fn a_disk_that_loses_what_it_saved_is_found() {
+    run(Some(|counter| counter.count = 0));
+}
