@@ -76,6 +76,7 @@
 //! the output on. So batches form without a timer: all requests that arrived during the last turn
 //! share one append, one broadcast and one sync. While the driver works on one turn, the log's
 //! thread syncs the write of an earlier one, the peers' tasks encode, and the apply thread applies.
+//! The driver applies only [quick](StateMachine::is_quick) commands itself.
 //!
 //! An overloaded node refuses new requests ([`NotApplied::Busy`]). Every buffer has a limit, no
 //! request waits for a slow peer, and every caller gets an answer, even when the node stops.

@@ -120,6 +120,7 @@ impl Drop for Connected {
 }
 
 impl Handler for Client {
+    const IS_BALANCER: bool = true;
     type Body = ReplyBody;
 
     async fn answer(

@@ -38,6 +38,18 @@ pub(crate) const VANISHED_TIMEOUT: Duration = Duration::from_secs(30);
 /// The smallest buffer that hyper accepts.
 const BUFFER_BYTES_MIN: usize = 8 << 10;
 
+/// Logs under the target of the balancer or of a node, by which operators filter. A target must be
+/// a constant that depends on no type.
+macro_rules! log {
+    ($handler:ty, $level:ident, $($line:tt)*) => {
+        if <$handler>::IS_BALANCER {
+            $level!(target: "leaderboard_app::balancer::server", $($line)*);
+        } else {
+            $level!(target: "leaderboard_app::rest::server", $($line)*);
+        }
+    };
+}
+
 /// Limits for one client, and for all of them together.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Limits {
@@ -54,6 +66,9 @@ pub(crate) struct Limits {
 
 /// Answers the requests of one client. Dropped when the connection has ended.
 pub(crate) trait Handler: Clone + Send + Sync + 'static {
+    /// Selects the target of log lines.
+    const IS_BALANCER: bool = false;
+
     /// The body of an answer.
     type Body: Body<Data = Bytes, Error: Into<Box<dyn Error + Send + Sync>>>
         + Send
@@ -103,7 +118,7 @@ pub(crate) async fn serve<H: Handler>(
     };
     if timeout(limits.drain_timeout, drained).await.is_err() {
         let cut = connections.len();
-        warn!(target: "leaderboard_app::rest::server", cut, "some HTTP requests were cut off: they took too long to finish");
+        log!(H, warn, cut, "some HTTP requests were cut off: they took too long to finish");
     }
     connections.shutdown().await;
 }
@@ -141,8 +156,7 @@ impl Server {
             match listener.accept().await {
                 Ok((stream, client)) => {
                     let Some(seat) = self.guard.seat(client.ip()) else {
-                        debug!(target: "leaderboard_app::rest::server", %client, "closed a \
-                            connection: its client has too many");
+                        log!(H, debug, %client, "closed a connection: its client has too many");
                         continue;
                     };
                     let slot = limit.take(seat).await;
@@ -151,7 +165,7 @@ impl Server {
                     connections.spawn(slot.serve(serving));
                 }
                 Err(error) => {
-                    warn!(target: "leaderboard_app::rest::server", %error, "cannot accept an HTTP connection");
+                    log!(H, warn, %error, "cannot accept an HTTP connection");
                     sleep(ACCEPT_PAUSE).await;
                 }
             }
@@ -162,11 +176,11 @@ impl Server {
     async fn connection<H: Handler>(mut self, stream: TcpStream, handler: H, slot: Arc<Slot>) {
         // Replies are small and complete: waiting to fill a packet would only delay them.
         if let Err(error) = stream.set_nodelay(true) {
-            debug!(target: "leaderboard_app::rest::server", %error, "cannot set TCP_NODELAY");
+            log!(H, debug, %error, "cannot set TCP_NODELAY");
         }
         let Limits { head_timeout, head_bytes_max, .. } = self.limits;
         if let Err(error) = give_up_vanished(&stream, head_timeout) {
-            debug!(target: "leaderboard_app::rest::server", %error, "cannot set TCP_USER_TIMEOUT");
+            log!(H, debug, %error, "cannot set TCP_USER_TIMEOUT");
         }
         let received = self.guard.receive(stream, head_timeout, &mut self.stopping).await;
         let Some(stream) = received else { return };
@@ -197,8 +211,6 @@ impl Server {
             .header_read_timeout(head_timeout)
             // A client may close its half when it has sent its request, and still wants the answer.
             .half_close(true)
-            // Most answers are short: a copy and a plain write cost less than a vectored one.
-            .writev(false)
             .max_buf_size(head_bytes_max.max(BUFFER_BYTES_MIN))
             .serve_connection(TokioIo::new(stream), service)
             .with_upgrades();
@@ -220,7 +232,7 @@ impl Server {
         };
         if let Err(error) = ended {
             // Clients come and go as they like: nothing here is the operator's concern.
-            debug!(target: "leaderboard_app::rest::server", %error, "an HTTP connection failed");
+            log!(H, debug, %error, "an HTTP connection failed");
         }
         // Hyper does not close a connection on which a request has asked for another protocol, even
         // if the server has not accepted it.

@@ -208,7 +208,7 @@ mod tests {
         assert_eq!((with_key.outcome, with_key.retry), (Outcome::Unknown, Retry::SameKeyOnly));
         let without = Problem::of_write(&timeout, false);
         assert_eq!((without.outcome, without.retry), (Outcome::Unknown, Retry::Never));
-        assert_eq!(without.code.status(), StatusCode::GATEWAY_TIMEOUT);
+        assert_eq!(without.render(None).status(), StatusCode::GATEWAY_TIMEOUT);
         for unknown in [Unknown::ConnectionLost, Unknown::LeadershipLost, Unknown::ShuttingDown] {
             let problem = Problem::of_write(&ProposeError::Unknown(unknown), true);
             assert_eq!((problem.code, problem.outcome), (Code::Interrupted, Outcome::Unknown));
@@ -218,7 +218,7 @@ mod tests {
         {
             let problem = Problem::of_write(&ProposeError::NotApplied(refusal), false);
             assert_eq!((problem.outcome, problem.retry), (Outcome::NotApplied, Retry::Safe));
-            assert_eq!(problem.code.status(), StatusCode::SERVICE_UNAVAILABLE);
+            assert_eq!(problem.render(None).status(), StatusCode::SERVICE_UNAVAILABLE);
         }
         for (refusal, status) in [
             (NotApplied::UnknownCommand, StatusCode::NOT_IMPLEMENTED),
@@ -226,7 +226,7 @@ mod tests {
         ] {
             let problem = Problem::of_write(&ProposeError::NotApplied(refusal), true);
             assert_eq!((problem.outcome, problem.retry), (Outcome::NotApplied, Retry::Never));
-            assert_eq!(problem.code.status(), status);
+            assert_eq!(problem.render(None).status(), status);
         }
         assert_eq!(Problem::of_read(ReadError::Timeout).retry, Retry::Safe);
     }

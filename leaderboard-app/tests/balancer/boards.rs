@@ -35,6 +35,8 @@ async fn writes_have_a_key_and_questions_go_round() {
         assert_eq!(group.json()["players"][0]["rank"], 2);
         answered.push(group.header("raft-node").unwrap().to_owned());
     }
+    let (page, head) = (front.get("/").await, front.request("HEAD", "/", &[], "").await);
+    assert_eq!(head.header("content-length"), Some(&*page.body.len().to_string()));
     answered.sort_unstable();
     answered.dedup();
     assert!(answered.len() > 1, "only node {answered:?} was asked");

@@ -108,6 +108,11 @@ async fn all_bodies_together_are_bounded(way: Way) {
     };
     assert_eq!(tokio::join!(first, second).0.status, 200);
     assert_eq!(front.post("/", &body).await.status, 200, "the first one has freed its share");
+    node.behave(|_| Act::Hang);
+    for _ in 0..2 {
+        let late = front.request("POST", "/", &[("request-timeout", "200ms")], &body).await;
+        assert_ne!(late.json()["code"], "overloaded", "so does one that gets no answer");
+    }
 }
 
 #[tokio::test]

@@ -31,6 +31,8 @@ async fn the_page_is_served_under_a_strict_policy_and_cached_by_content() {
         assert_eq!((other.status, other.body), (StatusCode::OK, answer.body.clone()));
         let head = client.send("HEAD", path, &[], "").await;
         assert_eq!((head.status, head.body.len()), (StatusCode::OK, 0));
+        assert_eq!(head.header("content-length"), Some(&*answer.body.len().to_string()));
+        assert_eq!(client.send("PUT", path, &[], "").await.header("allow"), Some("GET,HEAD"));
     }
     server.stop().await;
 }

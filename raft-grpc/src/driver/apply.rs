@@ -231,7 +231,7 @@ impl<S: StateMachine> Applier<S> {
     }
 
     fn capture(&self) {
-        // No other thread writes, so a read lock is enough and readers need not wait.
+        // The driver applies nothing while this job is unfinished, so a read lock is enough.
         let machine = self.machine.read().unwrap_or_else(PoisonError::into_inner);
         let (index, capture) = (machine.applied.index, Captured::of(&machine.state));
         drop(machine);

@@ -38,6 +38,11 @@ pub struct Counter {
 }
 
 impl StateMachine for Counter {
+    /// Odd numbers, so that the driver and the apply thread both get commands.
+    fn is_quick(command: &[u8]) -> bool {
+        command.last().is_some_and(|last| last % 2 == 1)
+    }
+
     fn apply(&mut self, entry: &AppliedEntry) -> Bytes {
         let Ok(number) = <[u8; 8]>::try_from(&*entry.command) else {
             return Bytes::from_static(b"not a number");

@@ -239,9 +239,4 @@ impl Code {
         let (_, status, word, title) = TABLE[self as usize];
         (status, word, title)
     }
-
-    #[cfg(test)]
-    pub(crate) const fn status(self) -> StatusCode {
-        self.describe().0
-    }
 }

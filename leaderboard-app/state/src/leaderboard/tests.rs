@@ -359,3 +359,16 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn only_votes_and_a_few_scores_are_quick() {
+    let key = IdempotencyKey::new("6f9619ff-8b86-d011-b42d-00c04fc964ff").unwrap();
+    let is_quick =
+        |change: Change<'_>| Leaderboard::is_quick(&change.encode_v2(Some(&key), ALWAYS));
+    assert!(Leaderboard::is_quick(&Command::AddVote(vote("a", 1, Some("k"))).encode()));
+    assert!(is_quick(scores("race", &[("alice", 1)])));
+    assert!(!is_quick(scores("race", &[("a", 1); 16])));
+    assert!(
+        !is_quick(Change::Turn) && !is_quick(Change::RemovePlayer { board: None, player: "a" })
+    );
+}

@@ -2,7 +2,7 @@
 //! for the next message, so that one frame and one wake-up of the follower serve both.
 //!
 //! Neither writes nor linearizable reads wait for a notice: the leader answers a write, and the
-//! heartbeat of a read has the commit index too.
+//! heartbeat of a read has the commit index too. A follower's read at an index, or by lease, may.
 
 use std::time::Duration;
 
