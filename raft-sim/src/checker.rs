@@ -170,12 +170,16 @@ impl Checker {
 
     /// Records that a node is gone for good. Its disk still counts for the entries that it helped
     /// to commit.
-    pub fn on_death(&mut self, id: NodeId, member: &Member<impl Storage>) {
+    pub fn on_death(&mut self, id: NodeId, disk: Durable) {
+        self.on_death_of(id, None, disk);
+    }
+
+    /// The same for a node whose data directory the members may name.
+    pub fn on_death_of(&mut self, id: NodeId, directory: Option<DirectoryId>, disk: Durable) {
         self.last_seen.remove(&id);
         if let Some(spec) = &mut self.spec {
             spec.end(id);
         }
-        let (directory, disk) = (member.directory, member.disk.durable().clone());
         self.graves.push(Grave { id, directory, disk });
     }
 

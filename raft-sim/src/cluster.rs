@@ -121,7 +121,7 @@ impl<D: Storage, M: StateMachine> Cluster<D, M> {
         let member = member.unwrap_or_else(|| panic!("there is no {id}"));
         self.past_lives.insert(id, member.lives);
         self.saved.remove(&id);
-        self.checker.on_death(id, &member);
+        self.checker.on_death_of(id, member.directory, member.disk.durable().clone());
         member.disk
     }
 
