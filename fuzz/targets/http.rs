@@ -1,4 +1,4 @@
-//! What a client may send: bytes, which are taken for requests over one connection.
+//! Fuzzing of HTTP: bytes from a client, which are taken for requests over one connection.
 
 #![no_main]
 

@@ -1,4 +1,4 @@
-//! What a peer may send over the wire: bytes, which are taken for a frame of envelopes, a greeting,
+//! Fuzzing of protobuf: bytes from a peer, which are taken for a frame of envelopes, a greeting,
 //! or answers to what was forwarded.
 
 #![no_main]

@@ -1,14 +1,14 @@
 //! A leaderboard replicated with Raft: nodes that answer HTTP, a balancer before them, and a page.
 //!
-//! Three layers, each depending only on the one below it:
+//! Three layers, each depending only on those before it:
 //!
 //! - **The state** is pure and deterministic, in a crate of its own, `leaderboard-app-state`:
 //!   [`leaderboard`] holds boards and idempotency keys. Only [`command`]s and [`change`]s modify
 //!   it, and each returns a [`reply`].
-//! - **The node**: [`node`] runs that state on `raft-grpc` and answers HTTP.
-//! - **The command line**: [`cli`] runs nodes, the [`balancer`], a whole cluster as processes, the
-//!   commands for a running cluster, `leaderboard log`, which reads the log directory of a stopped
-//!   node, and [`certs`], which creates certificates for nodes.
+//! - **The edge** has the HTTP connections of nodes and balancer, and their [`protection`].
+//! - **The program** wires both: [`node`] runs the state on `raft-grpc` and answers HTTP, the
+//!   [`balancer`] forwards requests, and [`cli`] runs them, a whole cluster as processes, and the
+//!   commands for operators, such as [`certs`].
 //!
 //! The life of a vote: a node receives `POST /add_vote`, checks it and encodes it as a command,
 //! which is proposed, replicated and applied on every node. The reply is encoded too, because it
@@ -75,7 +75,7 @@ pub mod ordered_index {
 }
 /// Replies to commands.
 pub mod reply {
-    pub use leaderboard_app_state::log::reply::{Outcome, Receipt, Refusal, Replies, Reply};
+    pub use leaderboard_app_state::reply::{Outcome, Receipt, Refusal, Replies, Reply};
 }
 /// The rules of a board.
 pub mod rules {

@@ -24,12 +24,11 @@ use crate::rest::{self, Api, Rest, Streams};
 mod agreement;
 mod args;
 mod door;
-pub(crate) mod erasure;
 mod season_clock;
 
+use crate::rest::erasure::Erasure;
 pub use args::NodeArgs;
 pub(crate) use args::{NODE_HELP, member, members, node_id};
-use erasure::Erasure;
 
 /// How many boards clients may create, unless [`Protection::boards_max`] is set.
 const BOARDS_MAX: usize = 20_000;

@@ -25,8 +25,8 @@ use crate::edge::headers::{
 };
 use crate::edge::protection::{Guard, Scope, preflight_answer};
 use crate::edge::request_id;
-use crate::node::erasure::Erasure;
 use crate::rest::disk_room::DiskRoom;
+use crate::rest::erasure::Erasure;
 use crate::routes;
 
 mod backup;
@@ -35,6 +35,7 @@ mod cluster;
 mod cursor;
 mod description;
 pub(crate) mod disk_room;
+pub(crate) mod erasure;
 mod events;
 mod freshness;
 #[cfg(any(test, fuzzing))]

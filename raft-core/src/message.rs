@@ -161,7 +161,7 @@ impl Round {
     }
 }
 
-/// What a follower did with an [`Message::AppendEntries`].
+/// A follower's result of an [`Message::AppendEntries`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum AppendOutcome {
     /// The logs agree.

@@ -266,6 +266,14 @@ impl From<raft_core::ConfigError> for ConfigError {
     }
 }
 
+/// The maximum length of an address.
+const ADDRESS_BYTES_MAX: usize = 300;
+
+/// Whether an address and a note from another node or an operator may be kept.
+pub(crate) fn is_sound(address: &str, note: &str) -> bool {
+    address.len() <= ADDRESS_BYTES_MAX && is_address(address) && is_note(note)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -1,5 +1,4 @@
 //! Several Raft groups on one node, which share its port, its connections and its disk.
 
 pub(crate) mod doors;
-pub(crate) mod host;
 pub(crate) mod turns;

@@ -18,14 +18,14 @@ use crate::cluster_time::ClusterTime;
 #[cfg(doc)]
 use crate::config::NodeConfig;
 use crate::driver::apply::Machine;
-use crate::driver::inbox::Read;
-use crate::driver::pending::Applied;
 use crate::error::{ProposeError, ReadError};
+use crate::inbox::Read;
+use crate::inbox::pending::Applied;
 use crate::links::handshake::Identity;
-use crate::orders::{self, Done, Edit, OrderError, Orders, Wanted};
-use crate::requests::Requests;
+use crate::orders::{Done, Edit, OrderError, Orders, Wanted};
+use crate::requests::{Requests, to_leader};
+use crate::status::NodeStatus;
 use crate::telemetry::events::{Events, NodeEvent, Readers};
-use crate::telemetry::status::NodeStatus;
 
 /// How fresh a read must be.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -354,7 +354,7 @@ impl<S: StateMachine> RaftHandle<S> {
 
     async fn order(&self, wanted: &Wanted, timeout: Duration) -> Result<Done, OrderError> {
         let Shared { requests, orders, identity, .. } = &*self.shared;
-        orders::to_leader(requests, orders, identity, wanted, deadline_in(timeout)).await
+        to_leader(requests, orders, identity, wanted, deadline_in(timeout)).await
     }
 
     /// Takes a snapshot on this node now, whether it leads or not.

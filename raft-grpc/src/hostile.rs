@@ -13,8 +13,8 @@ use raft_core::{
     Message, Node, NodeId, Output, QuestionId, Restored, RoleKind, Term,
 };
 
-use crate::driver::pending::Failure;
 use crate::error::Unknown;
+use crate::inbox::pending::Failure;
 use crate::links::convert::{
     answer_from_wire, answer_to_wire, incarnation_to_wire, order_from_wire,
     order_outcome_from_wire, order_outcome_to_wire, order_to_wire,

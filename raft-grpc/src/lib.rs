@@ -93,13 +93,14 @@
 //! | files | contents |
 //! |---|---|
 //! | `node.rs`, `handle.rs`, `requests.rs`, `local.rs`, `backup.rs`, `config.rs`, `error.rs` | the public API: start a node, send requests, shut down |
-//! | `driver.rs`, `driver/` | the event loop that owns the node (begin here), its inbox, pending requests, the state machine's thread, snapshots |
+//! | `driver.rs`, `driver/` | the event loop that owns the node (begin here), the state machine's thread, snapshots |
+//! | `inbox.rs`, `inbox/` | the driver's queues, and the requests that wait in them |
 //! | `links/` | connections to the other nodes: outgoing, incoming, handshake, wire format |
-//! | `groups/` | several Raft groups on one node: routing of messages, scheduling. Irrelevant with a single group |
-//! | `orders/` | operator requests: members, leadership, snapshots; forwarding them to the leader |
+//! | `host.rs`, `groups/` | several Raft groups on one node: routing of messages, scheduling. Irrelevant with a single group |
+//! | `orders/` | operator requests: members, leadership, snapshots; `requests/orders.rs` forwards them to the leader |
 //! | `security/` | TLS certificates and their rotation |
-//! | `telemetry/`, `trail.rs` | status, events, metrics, and log lines that trace a command |
-//! | `clock.rs`, `cluster_time.rs`, `queue.rs`, `closing.rs` | small parts that the others share |
+//! | `status.rs`, `telemetry/`, `trail.rs` | status, events, metrics, and log lines that trace a command |
+//! | `clock.rs`, `cluster_time.rs`, `queue.rs`, `closing.rs`, `saved_state.rs` | small parts that the others share |
 //!
 //! # Authentication
 //!
@@ -118,28 +119,32 @@ mod error;
 mod groups;
 pub mod guide;
 mod handle;
+mod host;
 #[cfg(any(test, fuzzing))]
 #[doc(hidden)]
 pub mod hostile;
+mod inbox;
 mod links;
 mod local;
 mod node;
 mod orders;
 mod queue;
 mod requests;
+mod saved_state;
 mod security;
+mod status;
 mod telemetry;
 mod trail;
 
 pub use backup::restore_backup;
 pub use config::NodeConfig;
-pub use driver::inbox::QueueDepths;
-pub use driver::pending::Applied;
 pub use error::{
     ConfigError, Fatal, NotApplied, ProposeError, ReadError, StartError, TlsError, Unknown,
 };
-pub use groups::host::Host;
 pub use handle::{Consistency, RaftHandle, ReadGuard};
+pub use host::Host;
+pub use inbox::QueueDepths;
+pub use inbox::pending::Applied;
 pub use links::peer::PeerLink;
 pub use local::LocalCluster;
 pub use node::{NodeTask, start, start_on};
@@ -154,8 +159,8 @@ pub use raft_state_machine::{
 };
 pub use raft_wal::{OpenError, SharedDiskStats, Space, WalError, WalStats};
 pub use security::{PeerSecurity, TlsFiles};
+pub use status::{LogStatus, NodeStatus};
 pub use telemetry::events::{Events, NodeEvent};
-pub use telemetry::status::{LogStatus, NodeStatus};
 
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]

@@ -18,15 +18,15 @@ use tracing::{Instrument as _, Span};
 use crate::clock::{Clock, wall_clock};
 use crate::config::NodeConfig;
 use crate::driver::apply::{Applier, ApplyQueue, Machine, check_log, restore};
-use crate::driver::inbox::{Inbox, Senders, inbox};
-use crate::driver::news::NewsSender;
-use crate::driver::pending::Accepts;
 use crate::driver::snapshots::Snapshots;
 use crate::driver::{Driver, Founding, State, Teller};
 use crate::error::ConfigError;
 use crate::error::{Fatal, StartError};
 use crate::groups::doors::Door;
 use crate::handle::{RaftHandle, Shared};
+use crate::inbox::news::NewsSender;
+use crate::inbox::pending::Accepts;
+use crate::inbox::{Inbox, Senders, inbox};
 use crate::links::address_book::AddressBook;
 use crate::links::handshake::Identity;
 use crate::links::handshake::random;
@@ -34,8 +34,8 @@ use crate::links::network::{Network, listen};
 use crate::orders::Orders;
 use crate::requests::Requests;
 use crate::security::Security;
+use crate::status::{Published, Publisher};
 use crate::telemetry::meters::{Doors, apply_seconds};
-use crate::telemetry::status::{Published, Publisher};
 
 /// The background task of a node. Dropping it does not stop the node.
 #[derive(Debug)]

@@ -1,6 +1,6 @@
 //! Operator requests: membership changes, leadership transfers and snapshots. Requests wait in a
 //! short queue for the driver, which passes them to the node and returns the results. Membership
-//! changes and transfers go through the leader's queue; `orders/route.rs` forwards them from other
+//! changes and transfers go through the leader's queue; `requests/orders.rs` forwards them from other
 //! nodes.
 
 use std::collections::BTreeMap;
@@ -15,13 +15,11 @@ use raft_core::{
 use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::time::{Instant, timeout_at};
 
-use crate::links::address_book::is_sound;
+use crate::config::is_sound;
 
 mod error;
-mod route;
 
 pub use error::{Lag, OrderError};
-pub(crate) use route::to_leader;
 
 /// The maximum number of requests in the queue, including those that a node retries until they are
 /// possible. Operators do not need more at a time.

@@ -13,15 +13,19 @@ use tokio_util::sync::CancellationToken;
 use tracing::Instrument as _;
 
 use crate::cluster_time::ClusterTime;
-use crate::driver::inbox::Read;
-use crate::driver::pending::Applied;
-use crate::driver::pending::{Accepts, Answer, Failure, Proposal, ReadFailure, ReadWaiter};
 use crate::error::{NotApplied, ProposeError, ReadError};
+use crate::inbox::Read;
+use crate::inbox::pending::Applied;
+use crate::inbox::pending::{Accepts, Answer, Failure, Proposal, ReadFailure, ReadWaiter};
 use crate::links::forward::Forwarders;
 use crate::queue::{Refused, Sender};
+use crate::status::Leadership;
 use crate::telemetry::meters::Doors;
-use crate::telemetry::status::Leadership;
 use crate::trail;
+
+mod orders;
+
+pub(crate) use orders::to_leader;
 
 /// The pauses between attempts to find a leader during an election. Each pause is twice as long as
 /// the last.

@@ -1,5 +1,4 @@
-//! Telemetry of a node: metrics, events and status.
+//! Telemetry of a node: metrics and events.
 
 pub(crate) mod events;
 pub(crate) mod meters;
-pub(crate) mod status;

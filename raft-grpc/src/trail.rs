@@ -10,8 +10,8 @@
 use raft_core::{Entry, LogIndex, Node, NodeId, Proposed, Write};
 use tracing::{Level, Span, field, trace, trace_span};
 
-use crate::driver::pending::Applied;
 use crate::error::ProposeError;
+use crate::inbox::pending::Applied;
 
 /// The target to filter by: `RUST_LOG=info,raft_grpc::trail=trace`.
 const TARGET: &str = "raft_grpc::trail";

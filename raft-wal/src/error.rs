@@ -134,9 +134,9 @@ pub enum OpenError {
         file: String,
         /// The offset in the file, in bytes.
         offset: u64,
-        /// What is wrong.
+        /// The description of the damage.
         what: String,
-        /// What to do.
+        /// The advice for the operator.
         advice: &'static str,
     },
     /// The directory holds the logs of several groups, and must be opened as a whole.
@@ -172,7 +172,7 @@ pub enum OpenError {
     /// The configuration is invalid. Nothing was changed.
     #[error("log configuration: {reason}")]
     BadConfig {
-        /// What to change.
+        /// The advice: what to change.
         reason: String,
     },
 }

@@ -33,7 +33,7 @@ pub struct OpenedLog {
     pub restored: Restored,
     /// The cluster and the node that own the log.
     pub identity: Identity,
-    /// What recovery read and dropped.
+    /// The report of recovery: what it read and dropped.
     pub report: RecoveryReport,
 }
 

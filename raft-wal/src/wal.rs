@@ -61,7 +61,7 @@ pub struct Opened {
     pub restored: Restored,
     /// The cluster and the node that own the log.
     pub identity: Identity,
-    /// What recovery read and dropped.
+    /// The report of recovery: what it read and dropped.
     pub report: RecoveryReport,
 }
 

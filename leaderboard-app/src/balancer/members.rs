@@ -128,7 +128,7 @@ impl Members {
                 }
                 Err(why) => {
                     if refused.get(&place.id) != Some(&why) {
-                        let Place { id, http, .. } = place;
+                        let MemberAddresses { id, http, .. } = place;
                         warn!(node = http, id, why, "not using a member of the cluster");
                         refused.insert(id, why);
                     }
@@ -166,7 +166,7 @@ impl Members {
     }
 
     /// The node at this place, if it may be used.
-    async fn find(&self, place: &Place, all: &[Arc<Node>]) -> Result<Node, String> {
+    async fn find(&self, place: &MemberAddresses, all: &[Arc<Node>]) -> Result<Node, String> {
         let all_speak_tls = self.config.nodes.iter().all(NodeAddress::speaks_tls);
         let with_scheme = match all_speak_tls && !place.http.contains("://") {
             true => format!("https://{}", place.http),
@@ -224,13 +224,13 @@ struct Link {
 
 /// The addresses of a member: for HTTP, and the one at which other members are connected to it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Place {
+struct MemberAddresses {
     id: u64,
     http: String,
     raft: String,
 }
 
-impl Place {
+impl MemberAddresses {
     fn authority(&self) -> &str {
         self.http.split_once("://").map_or(&*self.http, |(_, authority)| authority)
     }
@@ -250,12 +250,12 @@ impl Told {
     }
 
     /// The places on which more than half of the nodes agree.
-    fn places(&self) -> Vec<Place> {
-        let mut votes = BTreeMap::<Place, usize>::new();
+    fn places(&self) -> Vec<MemberAddresses> {
+        let mut votes = BTreeMap::<MemberAddresses, usize>::new();
         for Description { members, links } in &self.descriptions {
             let places = members.iter().filter_map(|Member { id, http }| {
                 let link = links.iter().find(|link| link.id == *id && link.connected)?;
-                Some(Place { id: *id, http: http.clone()?, raft: link.address.clone() })
+                Some(MemberAddresses { id: *id, http: http.clone()?, raft: link.address.clone() })
             });
             // A node has one vote, even if it repeats itself.
             let mut places: Vec<_> = places.collect();

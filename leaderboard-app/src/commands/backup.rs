@@ -6,9 +6,9 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
-use leaderboard_app_state::encoding::backup::{self as backup_file, Head};
-use leaderboard_app_state::encoding::snapshot::{self, Contents};
+use leaderboard_app_state::backup::{self as backup_file, Head};
 use leaderboard_app_state::leaderboard::Leaderboard;
+use leaderboard_app_state::snapshot::{self, Contents};
 use raft_core::Payload;
 use raft_grpc::{AppliedEntry, LogPosition, NodeConfig, NodeId, StateMachine as _, restore_backup};
 use raft_wal::inspect::{Inspector, Recovered};

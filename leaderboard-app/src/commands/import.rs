@@ -28,7 +28,7 @@ use crate::exit::{BAD_USAGE, FAILED, Failure};
 use crate::score_files::{BadRow, DecimalMark, Fault, Format, Hints, Reader, Row, Writer};
 
 mod unfinished;
-use unfinished::{BadRows, Place, Unfinished, beside, failure};
+use unfinished::{BadRows, Checkpoint, Unfinished, beside, failure};
 
 pub(crate) const IMPORT_HELP: &str = "\
 The file is CSV, TSV, JSON, JSON lines, or what `redis-cli zrange KEY 0 -1 withscores`
@@ -250,7 +250,7 @@ impl Batch {
     }
 }
 
-impl Place {
+impl Checkpoint {
     /// The place after these rows.
     fn after(&self, rows: &[Row], request: &Bytes, target: &str) -> Self {
         let mut hash = Xxh3::new();
@@ -269,7 +269,7 @@ impl Place {
     }
 }
 
-fn changed_file(done: &Place) -> Failure {
+fn changed_file(done: &Checkpoint) -> Failure {
     let message = format!(
         "the file or an option has changed since the import was interrupted. The rows up to line {} had \
          counted, and up to {SCORES_MAX} more may have. Restore what was changed and run the command again, or see which rows \
@@ -344,7 +344,12 @@ impl Import<'_> {
     }
 
     /// Submits the rows, and notes the results.
-    async fn submit(&mut self, rows: &[Row], request: Bytes, place: Place) -> Result<(), Failure> {
+    async fn submit(
+        &mut self,
+        rows: &[Row],
+        request: Bytes,
+        place: Checkpoint,
+    ) -> Result<(), Failure> {
         if self.note.is_some() {
             self.check_reading(&place).await?;
         }
@@ -409,7 +414,7 @@ impl Import<'_> {
 
     /// Checks that no earlier import has read the next batch of the same file in another way, with
     /// another encoding or column: the batch would have another key, and its rows count again.
-    async fn check_reading(&self, next: &Place) -> Result<(), Failure> {
+    async fn check_reading(&self, next: &Checkpoint) -> Result<(), Failure> {
         let Unfinished { target, place, .. } = &self.done;
         let file = format!("{target}{}", place.rows);
         let key = format!("import-of-{:032x}", xxh3_128(file.as_bytes()));

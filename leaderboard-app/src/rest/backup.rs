@@ -7,7 +7,7 @@ use std::time::SystemTime;
 use bytes::Bytes;
 use http::HeaderValue;
 use http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
-use leaderboard_app_state::encoding::backup::{self, Head};
+use leaderboard_app_state::backup::{self, Head};
 use raft_grpc::{LogPosition, Timestamp};
 use tokio::sync::mpsc;
 

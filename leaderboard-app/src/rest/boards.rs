@@ -12,7 +12,7 @@ use leaderboard_app_state::board::{Board, Season, SeasonKind};
 use leaderboard_app_state::calendar::Window;
 use leaderboard_app_state::leaderboard::Leaderboard;
 use leaderboard_app_state::log::change::{Change, Presence};
-use leaderboard_app_state::log::reply::{Outcome, Refusal};
+use leaderboard_app_state::reply::{Outcome, Refusal};
 use leaderboard_app_state::rules::{Rules, RulesChange, Windows};
 use leaderboard_app_state::types::BoardId;
 use percent_encoding::utf8_percent_encode;

@@ -7,7 +7,7 @@ use http::StatusCode;
 use http::header::IF_MATCH;
 use leaderboard_app_state::idempotency::{Idempotency, IdempotencyKey};
 use leaderboard_app_state::log::command::{AddVote, Command};
-use leaderboard_app_state::log::reply::{Outcome, Reply};
+use leaderboard_app_state::reply::{Outcome, Reply};
 use leaderboard_app_state::types::{BoardId, Player, Score};
 use raft_grpc::LogPosition;
 use schemars::JsonSchema;

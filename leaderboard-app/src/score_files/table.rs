@@ -5,8 +5,10 @@ use std::io::Read;
 use super::columns::{Columns, Unclear, is_name, plain};
 use super::number::{self, DecimalMark, NumberError};
 use super::text::{ITEM_BYTES_MAX, Text, utf8};
-use super::writer::BAD_ROWS_COLUMNS;
 use super::{BadRow, Fault, Format, Hints, Row, stop};
+
+/// The columns of a file with bad rows.
+pub(super) const BAD_ROWS_COLUMNS: [&str; 5] = ["line", "reason", "player", "score", "metadata"];
 
 /// How many records are looked at to find the header and the separator.
 const LOOK_AT: usize = 50;

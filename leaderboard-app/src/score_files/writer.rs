@@ -5,7 +5,7 @@ use std::io::Write as _;
 use leaderboard_app_state::types::Score;
 use serde_json::json;
 
-use super::table::{is_like_a_formula, is_total};
+use super::table::{BAD_ROWS_COLUMNS, is_like_a_formula, is_total};
 use super::{BadRow, Format};
 
 /// Writes the rows of one file into buffers.
@@ -76,9 +76,6 @@ impl Writer {
         }
     }
 }
-
-/// The columns of a file with bad rows.
-pub(super) const BAD_ROWS_COLUMNS: [&str; 5] = ["line", "reason", "player", "score", "metadata"];
 
 /// The header of a file with bad rows. The mark in front tells Excel that the file is UTF-8:
 /// otherwise it would read other letters, and save those.

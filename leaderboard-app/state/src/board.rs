@@ -6,21 +6,20 @@ use std::sync::Arc;
 use bytes::BufMut;
 use raft_state_machine::{LogIndex, Timestamp};
 
+use crate::discard::discard;
 use crate::encoding::codec;
 use crate::encoding::digest::Digest;
-use crate::log::reply::{Outcome, Receipt, Refusal};
 use crate::ranking::history::Recent;
 use crate::ranking::names::{Names, Search};
 use crate::ranking::standings::{Place, Scope, Scores, Standings};
+use crate::reply::{Outcome, Receipt, Refusal};
 use crate::rules::{Operator, Order, Rules, RulesChange};
 use crate::types::{BoardId, Score};
 
 mod correct;
-mod discard;
 mod season;
 mod set_time;
 
-pub(crate) use discard::discard;
 pub use season::{Season, SeasonKind};
 pub(crate) use season::{SeasonState, Until};
 

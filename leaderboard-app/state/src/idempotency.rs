@@ -30,7 +30,7 @@ use xxhash_rust::xxh3::xxh3_128_with_seed;
 use crate::encoding::codec;
 use crate::encoding::digest::Digest;
 use crate::hash_index::HashIndex;
-use crate::log::reply::Outcome;
+use crate::reply::Outcome;
 
 mod batches;
 mod packed_key;

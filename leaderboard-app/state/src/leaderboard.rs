@@ -15,16 +15,17 @@ use raft_state_machine::{
 };
 
 use crate::agreement::Agreement;
-use crate::board::{Board, BoardState, By, DROPPED_AT_ONCE, Submission, discard};
+use crate::board::{Board, BoardState, By, DROPPED_AT_ONCE, Submission};
 use crate::board_time::BoardTime;
+use crate::discard::discard;
 use crate::encoding::digest::{Digest, Mark};
 use crate::idempotency::{self, Asked, Decision, IdempotencyTable, Known, Limits};
 use crate::log::change::{self, Change, Presence, Wanted};
 use crate::log::command::{self, Vote};
 use crate::log::condition::Condition;
-use crate::log::reply::{Outcome, Refusal, Replies, Reply};
 use crate::ranking::history::Recent;
 use crate::ranking::names::Names;
+use crate::reply::{Outcome, Refusal, Replies, Reply};
 use crate::rules::{Rules, RulesChange};
 use crate::types::{BoardId, Player};
 

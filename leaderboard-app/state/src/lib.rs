@@ -7,23 +7,29 @@
 //! | [`board`], [`board_time`], [`rules`], [`calendar`] | one board: its seasons, its time, its rules |
 //! | [`ranking`] | players in order: scores, ranks, names, the counted B+tree |
 //! | [`idempotency`] | idempotency keys, which make writes exactly-once |
-//! | [`log`] | the commands in the log, and the replies to them |
-//! | [`encoding`] | bytes: codec, digest, snapshot, backup |
+//! | [`log`], [`reply`] | the commands in the log, and the replies to them |
+//! | [`encoding`], [`snapshot`], [`backup`] | the state as bytes, and its digest |
 //! | [`agreement`] | whether all nodes have the same state |
 //!
 //! `leaderboard-app` re-exports the stable API. The rest is public for that crate alone.
 
 #[doc(hidden)]
 pub mod agreement;
+#[doc(hidden)]
+pub mod backup;
 pub mod board;
 #[doc(hidden)]
 pub mod board_time;
 pub mod calendar;
+mod discard;
 pub mod encoding;
 mod hash_index;
 pub mod idempotency;
 pub mod leaderboard;
 pub mod log;
 pub mod ranking;
+pub mod reply;
 pub mod rules;
+#[doc(hidden)]
+pub mod snapshot;
 pub mod types;

@@ -1,9 +1,8 @@
-//! The entries of the log: commands, and the replies to them.
+//! The commands in the log.
 
 pub mod change;
 pub mod command;
 pub mod condition;
-pub mod reply;
 
 /// The versions of commands. The second one has all changes.
 pub(crate) const VERSION: u8 = 1;

@@ -1,3 +1,5 @@
+//! Boards follow their rules, from creation to deletion.
+
 use http::StatusCode;
 use serde_json::{Value, json};
 

@@ -1,3 +1,5 @@
+//! Nodes report their state, and answer as one cluster.
+
 use std::time::{Duration, Instant};
 
 use http::StatusCode;

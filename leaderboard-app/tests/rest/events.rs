@@ -1,3 +1,5 @@
+//! The events of a node reach the clients that listen.
+
 use std::time::Instant;
 
 use serde_json::Value;

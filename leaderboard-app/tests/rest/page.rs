@@ -1,3 +1,5 @@
+//! Static files come with a strict policy and an entity tag.
+
 use http::StatusCode;
 
 use crate::client::Server;

@@ -1,3 +1,5 @@
+//! `/top_n_scores` and `/player_rankings` list players in order.
+
 use http::StatusCode;
 use serde_json::{Value, json};
 

@@ -1,3 +1,5 @@
+//! `/add_vote` takes a vote in each form, and counts it once for each key.
+
 use http::StatusCode;
 use serde_json::json;
 

@@ -1,3 +1,5 @@
+//! Parts of a ranking are read by rank, by page and around a player.
+
 use http::StatusCode;
 use serde_json::{Value, json};
 

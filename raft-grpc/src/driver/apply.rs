@@ -19,11 +19,11 @@ use raft_state_machine::{AppliedEntry, RESPONSE_BYTES_MAX, StateMachine};
 use raft_wal::SnapshotStore;
 use tokio::sync::watch;
 
-use crate::driver::news::{News, NewsSender};
-use crate::driver::pending::Applied;
-use crate::driver::pending::{Answer, Waiter};
-use crate::driver::saved_state::{self, Captured};
 use crate::error::{Fatal, Unknown};
+use crate::inbox::news::{News, NewsSender};
+use crate::inbox::pending::Applied;
+use crate::inbox::pending::{Answer, Waiter};
+use crate::saved_state::{self, Captured};
 
 /// After this many entries the thread releases the lock, so that readers get access.
 const ENTRIES_PER_LOCK: usize = 512;

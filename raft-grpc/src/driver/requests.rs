@@ -4,10 +4,10 @@ use bytes::Bytes;
 use raft_core::{Consistency, Instant as Moment, ProposeRefusal, Proposed, RoleKind};
 
 use super::Driver;
-use crate::driver::inbox::Read;
-use crate::driver::packing::pack;
-use crate::driver::pending::{Failure, Proposal, ReadFailure, Waiter, answer_reads};
 use crate::error::NotApplied;
+use crate::inbox::Read;
+use crate::inbox::packing::pack;
+use crate::inbox::pending::{Failure, Proposal, ReadFailure, Waiter, answer_reads};
 use crate::queue::Weigh;
 use crate::trail;
 

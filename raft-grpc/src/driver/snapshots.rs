@@ -14,9 +14,9 @@ use raft_core::{ChunkOrder, Incoming, Input, LogBase, LogIndex, Node, NodeId, Sn
 use raft_wal::{SnapshotStore, SnapshotWriter, WalError};
 
 use crate::driver::apply::ApplyQueue;
-use crate::driver::news::{News, NewsSender};
-use crate::driver::saved_state::{Captured, MARKER, is_marker};
 use crate::error::Fatal;
+use crate::inbox::news::{News, NewsSender};
+use crate::saved_state::{Captured, MARKER, is_marker};
 use crate::telemetry::meters::snapshot_seconds;
 
 /// The size of the buffer before the snapshot file.

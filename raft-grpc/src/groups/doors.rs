@@ -6,7 +6,7 @@
 //! then drops the group's messages, and does not wait for this group again until its inbox had
 //! space once. Raft resends what matters.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
@@ -15,9 +15,8 @@ use raft_core::{Envelope, GroupId, LogIndex, NodeId};
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, timeout, timeout_at};
 
-use crate::driver::inbox::Senders;
-use crate::driver::pending::{Accepts, Proposal};
-use crate::links::wire;
+use crate::inbox::Senders;
+use crate::inbox::pending::{Accepts, Proposal};
 use crate::orders::Orders;
 use crate::queue::Sender;
 use crate::telemetry::meters::undelivered_messages;
@@ -77,23 +76,15 @@ impl Groups {
         }
     }
 
-    /// The applied indexes of this node's state machines, for the groups of these messages.
-    pub(crate) fn applied(&self, envelopes: &[wire::Envelope]) -> Vec<wire::frame::Applied> {
-        let groups: BTreeSet<u64> = envelopes.iter().map(|envelope| envelope.group).collect();
-        let applied = |group| {
-            let door = self.door(GroupId(group))?;
-            let index = door.base.max(*door.applied.borrow()).0;
-            Some(wire::frame::Applied { group, index })
-        };
-        groups.into_iter().filter_map(applied).collect()
+    /// The applied index of a group's state machine, if the group runs here.
+    pub(crate) fn applied(&self, group: GroupId) -> Option<LogIndex> {
+        self.door(group).map(|door| door.base.max(*door.applied.borrow()))
     }
 
-    /// Notifies the groups of the applied indexes of a peer's state machines.
-    pub(crate) fn tell_applied(&self, peer: NodeId, applied: Vec<wire::frame::Applied>) {
-        for wire::frame::Applied { group, index } in applied {
-            if let Some(door) = self.door(GroupId(group)) {
-                let _ = door.peers_applied.try_send((peer, LogIndex(index))); // Sent again soon.
-            }
+    /// Notifies a group of the applied index of a peer's state machine.
+    pub(crate) fn tell_applied(&self, group: GroupId, peer: NodeId, index: LogIndex) {
+        if let Some(door) = self.door(group) {
+            let _ = door.peers_applied.try_send((peer, index)); // Sent again soon.
         }
     }
 

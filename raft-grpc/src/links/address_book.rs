@@ -12,14 +12,11 @@ use std::time::Duration;
 use raft_core::{Contact, Contacts, DirectoryId, NodeId};
 use tokio::sync::watch;
 
-use crate::config::{is_address, is_note};
+use crate::config::{is_note, is_sound};
 use crate::links::wire;
 
 /// The file in the data directory.
 const FILE: &str = "ADDRESSES";
-
-/// The maximum length of an address.
-const ADDRESS_BYTES_MAX: usize = 300;
 
 /// The known addresses.
 #[derive(Debug)]
@@ -193,10 +190,6 @@ impl Drop for Saver {
             let _ = ended.recv_timeout(LAST_TEXT_MAX);
         }
     }
-}
-
-pub(crate) fn is_sound(address: &str, note: &str) -> bool {
-    address.len() <= ADDRESS_BYTES_MAX && is_address(address) && is_note(note)
 }
 
 /// Writes a line for each node: id, version, directory, address, note.

@@ -15,7 +15,7 @@ use raft_core::{
     SnapshotId, Term, Timestamp,
 };
 
-use crate::driver::packing::pack;
+use crate::inbox::packing::pack;
 use crate::links::wire;
 pub(crate) use answer::{answer_from_wire, answer_to_wire};
 pub(crate) use order::{

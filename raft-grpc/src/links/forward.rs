@@ -21,9 +21,9 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tonic::Streaming;
 
-use crate::driver::pending::{Failure, Proposal, Waiter};
 use crate::error::{NotApplied, Unknown};
 use crate::groups::turns::{OfGroup, Receiver, Sender, turns};
+use crate::inbox::pending::{Failure, Proposal, Waiter};
 use crate::links::connect::{Backoff, FRAME_BYTES_TARGET, LinkError, connect, in_time};
 use crate::links::convert::answer_from_wire;
 use crate::links::handshake::{Identity, Refusal};
@@ -291,7 +291,7 @@ impl Forwarder {
 }
 
 /// The answer for a proposal that was not sent, so that another leader may be asked.
-fn not_sent() -> Result<crate::driver::pending::Applied, Failure> {
+fn not_sent() -> Result<crate::inbox::pending::Applied, Failure> {
     Err(Failure::NotLeader { hint: None })
 }
 

@@ -413,7 +413,7 @@ impl LinkTask {
             let content = match first {
                 Some(first) => {
                     let envelopes = self.with_waiting([first]);
-                    let applied = self.groups.applied(&envelopes);
+                    let applied = self.applied(&envelopes);
                     Request::Frame(wire::Frame { envelopes, clock_ms: wall_clock().0, applied })
                 }
                 None => {
@@ -456,6 +456,15 @@ impl LinkTask {
         let welcome = reply.map(|Reply::Welcome(welcome)| welcome);
         let checked = self.identity.check_welcome(welcome, self.peer);
         checked.map_err(LinkError::Refused)
+    }
+
+    /// The applied indexes of this node's state machines, for the groups of these messages.
+    fn applied(&self, envelopes: &[wire::Envelope]) -> Vec<wire::frame::Applied> {
+        let groups: BTreeSet<u64> = envelopes.iter().map(|envelope| envelope.group).collect();
+        let applied = |group| {
+            Some(wire::frame::Applied { group, index: self.groups.applied(GroupId(group))?.0 })
+        };
+        groups.into_iter().filter_map(applied).collect()
     }
 
     /// These messages and all that wait, up to the limit of a frame.

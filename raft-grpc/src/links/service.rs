@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use raft_core::{Envelope, GroupId};
+use raft_core::{Envelope, GroupId, LogIndex};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;
@@ -12,9 +12,9 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tonic::{Request, Response, Status, Streaming};
 
-use crate::driver::pending::{Answer, Forwarded, Proposal, Waiter};
 use crate::error::NotApplied;
 use crate::groups::doors::Groups;
+use crate::inbox::pending::{Answer, Forwarded, Proposal, Waiter};
 use crate::links::connect::{FRAME_BYTES_TARGET, GREETING_TIMEOUT};
 use crate::links::convert::{answer_to_wire, order_from_wire, order_outcome_to_wire};
 use crate::links::forward::{FRAME_PROPOSALS_MAX, UNDER_WAY_MAX};
@@ -226,7 +226,9 @@ impl Messages {
                 }
             };
             self.links.heard(self.visit.caller(), frame.clock_ms);
-            self.groups.tell_applied(self.visit.caller(), frame.applied);
+            for wire::frame::Applied { group, index } in frame.applied {
+                self.groups.tell_applied(GroupId(group), self.visit.caller(), LogIndex(index));
+            }
             let envelopes = frame.envelopes.into_iter();
             let envelopes = envelopes.map(|envelope| self.check(envelope));
             self.groups.deliver(envelopes.collect::<Result<_, _>>()?).await;

@@ -87,7 +87,7 @@ pub enum OrderError {
     Other(String),
 }
 
-/// What a node lacks.
+/// The lag of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Lag {

@@ -1,3 +1,5 @@
+//! Certificates of nodes are checked before they are used.
+
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use super::testing::{Authority, DAY, VALID};

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use raft_core::{Instant, LogIndex};
 
-use super::traffic::{Answer, Asked, Caller, Refusal, Traffic};
+use super::traffic::{Answer, Caller, ClientRequest, Refusal, Traffic};
 use super::{Happening, Simulation};
 use crate::history::{End, Freshness, Request};
 use crate::machine::{Operation, Workload};
@@ -243,7 +243,7 @@ impl<W: Workload> Simulation<W> {
             via: None,
         };
         let request = self.history.operation(caller.operation).request.clone();
-        let asked = Asked { caller, request };
+        let asked = ClientRequest { caller, request };
         let workload = Rc::clone(&self.workload);
         self.note_often(&(2_u8, to, &asked), || format!("{} → {to}", asked.told(&*workload)));
         self.carry(Traffic::Request(to, asked));

@@ -50,7 +50,7 @@ macro_rules! counters {
 }
 
 counters! {
-/// What happened in a run, or in many.
+/// The statistics of a run, or of many.
 Report {
     /// Things that happened: messages that arrived, timers, syncs, faults, clients' turns.
     events,
@@ -133,7 +133,7 @@ Report {
     floods,
 }
 and {
-    /// What happened to disks.
+    /// The counts of disk faults.
     disks: Disks,
     /// Faults by kind.
     faults: Counts<Kind>,
@@ -240,7 +240,7 @@ impl Report {
 }
 
 counters! {
-/// What happened to disks, and to logs by them.
+/// The counts of disk faults, and of their effects on logs.
 Disks {
     /// Disks on which something rotted.
     disks_damaged,

@@ -12,7 +12,7 @@ use raft_core::{
 
 use super::Moment;
 use super::clients::{FORWARD_MAX, RETRY_MAX};
-use super::traffic::{Answer, Asked, Caller, Refusal, Traffic};
+use super::traffic::{Answer, Caller, ClientRequest, Refusal, Traffic};
 use super::{Happening, Simulation};
 use crate::history::{Freshness, Request};
 use crate::machine::{StateMachine, Workload};
@@ -22,7 +22,7 @@ use crate::machine::{StateMachine, Workload};
 pub(super) struct Service {
     life: u64,
     /// Requests that the node has not processed yet.
-    inbox: VecDeque<Asked>,
+    inbox: VecDeque<ClientRequest>,
     /// Commands in the log that are not known to be committed.
     proposals: BTreeMap<LogPosition, Caller>,
     /// Committed commands that are not applied.
@@ -137,7 +137,7 @@ impl<W: Workload> Simulation<W> {
     }
 
     /// Passes a request to a node, which processes it at once or lets more queue up.
-    fn take(&mut self, to: NodeId, asked: Asked) {
+    fn take(&mut self, to: NodeId, asked: ClientRequest) {
         if !self.cluster.is_up(to) {
             return self.answer(to, asked.caller, Answer::Refused(Refusal::Unreachable));
         }
@@ -159,7 +159,7 @@ impl<W: Workload> Simulation<W> {
     fn serve(&mut self, id: NodeId) {
         let asked = std::mem::take(&mut self.service(id).inbox);
         let mut together = Vec::new();
-        for Asked { caller, request } in asked {
+        for ClientRequest { caller, request } in asked {
             let patience = if caller.via.is_some() { FORWARD_MAX } else { Duration::ZERO };
             if self.cluster.now > caller.until.after(patience) {
                 continue; // The client or the forwarding node no longer waits for the answer.
@@ -202,7 +202,7 @@ impl<W: Workload> Simulation<W> {
                     self.report.forwarded += 1;
                     caller.via = Some((id, self.cluster.members[&id].lives));
                     let request = Request::Write { command, repeatable: true };
-                    self.carry(Traffic::Forward(id, leader, Asked { caller, request }));
+                    self.carry(Traffic::Forward(id, leader, ClientRequest { caller, request }));
                 }
                 _ => {
                     let why = if busy { Refusal::Busy } else { Refusal::NotLeader };

@@ -26,7 +26,7 @@ pub(super) struct Caller {
 
 /// A request that is under way, or waits at a node.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(super) struct Asked {
+pub(super) struct ClientRequest {
     pub(super) caller: Caller,
     pub(super) request: Request,
 }
@@ -64,9 +64,9 @@ pub(super) enum Traffic {
     /// An additional turn of a client.
     Step(u64),
     /// A request to a node.
-    Request(NodeId, Asked),
+    Request(NodeId, ClientRequest),
     /// A request that a node forwards to the leader that it knows.
-    Forward(NodeId, NodeId, Asked),
+    Forward(NodeId, NodeId, ClientRequest),
     /// A node in this life processes its requests.
     Serve(NodeId, u64),
     /// An answer from the leader to the node that forwarded the request, if it is still in this
@@ -93,7 +93,7 @@ impl fmt::Display for Caller {
     }
 }
 
-impl Asked {
+impl ClientRequest {
     pub(super) fn told(&self, workload: &impl Workload) -> String {
         format!("{} {}", self.caller, self.request.told(workload))
     }

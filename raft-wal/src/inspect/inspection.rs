@@ -22,7 +22,7 @@ pub struct Inspection {
     /// Every damaged place, whether needed or not. Without damaged copies of headers and of the
     /// identity, because the other copy replaces them.
     pub damages: Vec<Damage>,
-    /// What a start would do.
+    /// The outcome that recovery would have.
     pub start: Start,
 }
 
@@ -61,7 +61,7 @@ pub struct FileSummary {
     pub bytes: Option<u64>,
     /// The kind of the file.
     pub kind: FileKind,
-    /// What a start would do with it.
+    /// The action that recovery would take on it.
     pub fate: Fate,
 }
 
@@ -89,7 +89,7 @@ pub enum FileKind {
     Foreign,
 }
 
-/// What a start would do with a file.
+/// The action that recovery would take on a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Fate {
@@ -103,7 +103,7 @@ pub enum Fate {
     PutAside,
 }
 
-/// What a start would do.
+/// The outcome that recovery would have.
 #[derive(Debug)]
 #[non_exhaustive]
 pub enum Start {

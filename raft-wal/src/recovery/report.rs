@@ -10,7 +10,7 @@ pub struct Damage {
     pub file: String,
     /// The offset in the file, in bytes.
     pub offset: u64,
-    /// What is wrong.
+    /// The description of the damage.
     pub what: String,
 }
 

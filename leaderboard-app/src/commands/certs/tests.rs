@@ -1,3 +1,5 @@
+//! `leaderboard certs` creates certificates that nodes accept.
+
 use std::os::unix::fs::PermissionsExt as _;
 
 use super::*;

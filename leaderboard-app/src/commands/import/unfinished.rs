@@ -11,7 +11,7 @@ use crate::score_files::{BadRow, bad_rows_header};
 
 /// The place of an import in its file. The file is not needed if it is still the same up to here.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Place {
+pub(super) struct Checkpoint {
     /// The number of rows before it.
     pub(super) rows: u64,
     /// The line of the last of them.
@@ -26,7 +26,7 @@ pub(super) struct Unfinished {
     /// The board and the season as a hash, and that of the file or a random text.
     pub(super) target: String,
     pub(super) from_line: u64,
-    pub(super) place: Place,
+    pub(super) place: Checkpoint,
     pub(super) counted: u64,
     /// Rows that had counted in an earlier import.
     pub(super) repeated: u64,

@@ -55,7 +55,7 @@ pub(super) struct FileField<'a> {
     kind: &'static str,
     state: &'static str,
     bytes: Option<u64>,
-    /// What a start would do with it.
+    /// The action that recovery would take on it.
     fate: &'static str,
     #[serde(skip_serializing_if = "Option::is_none")]
     segment: Option<SegmentField>,

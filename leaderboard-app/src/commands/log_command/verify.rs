@@ -266,7 +266,7 @@ struct Report<'a> {
     files: Vec<FileField<'a>>,
 }
 
-/// What a start would do.
+/// The outcome that recovery would have.
 #[derive(Serialize)]
 #[serde(tag = "does", rename_all = "snake_case")]
 enum StartField {

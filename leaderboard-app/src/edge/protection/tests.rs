@@ -1,3 +1,5 @@
+//! The guard admits and refuses requests by key, scope and rate.
+
 use http::header::WWW_AUTHENTICATE;
 
 use super::keys::line_of;

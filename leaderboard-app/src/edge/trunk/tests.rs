@@ -1,3 +1,5 @@
+//! A trunk gives each request its own answer, or reports that there is none.
+
 use std::convert::Infallible;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::Duration;

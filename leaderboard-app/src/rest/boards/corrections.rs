@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use http::StatusCode;
 use leaderboard_app_state::log::change::Change;
-use leaderboard_app_state::log::reply::Outcome;
+use leaderboard_app_state::reply::Outcome;
 use leaderboard_app_state::types::{BoardId, Score};
 use raft_grpc::Consistency;
 use schemars::JsonSchema;

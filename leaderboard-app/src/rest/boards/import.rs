@@ -6,7 +6,7 @@ use http::header::{CONTENT_ENCODING, CONTENT_TYPE};
 use http::{HeaderMap, StatusCode};
 use leaderboard_app_state::board::Submission;
 use leaderboard_app_state::log::change::{Change, SCORES_MAX};
-use leaderboard_app_state::log::reply::Outcome;
+use leaderboard_app_state::reply::Outcome;
 use leaderboard_app_state::types::Player;
 use schemars::JsonSchema;
 use serde::Serialize;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use http::StatusCode;
 use leaderboard_app_state::board::Submission;
 use leaderboard_app_state::log::change::{Change, SCORES_MAX};
-use leaderboard_app_state::log::reply::Outcome;
+use leaderboard_app_state::reply::Outcome;
 use leaderboard_app_state::rules::{METADATA_BYTES_MAX, SeasonName, SeasonNameError};
 use leaderboard_app_state::types::{BoardId, Player, Score};
 use raft_grpc::LogPosition;

@@ -7,7 +7,7 @@ use http::HeaderMap;
 use leaderboard_app_state::idempotency::IdempotencyKey;
 use leaderboard_app_state::log::change::Change;
 use leaderboard_app_state::log::condition::Condition;
-use leaderboard_app_state::log::reply::{Outcome, Refusal, Replies};
+use leaderboard_app_state::reply::{Outcome, Refusal, Replies};
 use leaderboard_app_state::types::{self, BoardId};
 use raft_grpc::LogPosition;
 use serde::Serialize;

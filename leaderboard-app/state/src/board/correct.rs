@@ -1,9 +1,9 @@
 //! Corrections by an administrator: each affects one ranking or one player, and nothing else.
 
 use super::{BoardState, By, SeasonState, Submission, place_of, settle};
-use crate::log::reply::{Outcome, Refusal};
 use crate::ranking::names::Names;
 use crate::ranking::standings::Standings;
+use crate::reply::{Outcome, Refusal};
 use crate::rules::{Operator, Rules};
 
 impl BoardState {

@@ -12,8 +12,8 @@ use super::records::{put_outcome, read_outcome};
 use crate::encoding::codec::{self, DecodeError, Reader};
 use crate::encoding::digest::Digest;
 use crate::hash_index::HashIndex;
-use crate::log::reply::Outcome;
 use crate::ranking::by_number::ByNumber;
+use crate::reply::Outcome;
 
 /// The maximum number of scores of a small request.
 const SMALL_MAX: usize = 20;
@@ -216,7 +216,7 @@ mod tests {
     use raft_state_machine::{LogIndex, Term};
 
     use super::*;
-    use crate::log::reply::Receipt;
+    use crate::reply::Receipt;
     use crate::types::Score;
 
     fn batch(key: &str, index: u64, outcomes: &[Outcome]) -> Batch {

@@ -8,7 +8,7 @@ use raft_state_machine::{LogIndex, LogPosition, Term, Timestamp};
 
 use super::{Decision, KEY_CHARACTERS_MAX, PackedKey};
 use crate::encoding::codec::{self, DecodeError, Reader};
-use crate::log::reply::{Outcome, Receipt};
+use crate::reply::{Outcome, Receipt};
 use crate::types::Score;
 
 /// The record of an idempotency key.
@@ -297,7 +297,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::log::reply::tests::outcome;
+    use crate::reply::tests::outcome;
 
     type Known = (String, u128, u64, (u64, u64), Outcome);
 

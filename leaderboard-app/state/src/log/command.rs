@@ -104,7 +104,7 @@ impl Command {
 }
 
 /// Whether this version of the program knows such a command. Unreadable bytes count as known: every
-/// version answers them with [`Outcome::Unreadable`](crate::log::reply::Outcome).
+/// version answers them with [`Outcome::Unreadable`](crate::reply::Outcome).
 pub(crate) fn is_known(bytes: &[u8]) -> bool {
     match bytes {
         [VERSION, kind, ..] => (KIND_ADD_VOTE..=change::KIND_MAX).contains(kind),

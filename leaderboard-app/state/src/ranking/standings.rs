@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::BufMut;
 use raft_state_machine::LogIndex;
 
-use crate::board::discard;
+use crate::discard::discard;
 use crate::encoding::codec;
 use crate::encoding::digest::Digest;
 use crate::ranking::by_number::ByNumber;

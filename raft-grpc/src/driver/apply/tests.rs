@@ -138,7 +138,7 @@ type Ends = (watch::Receiver<LogIndex>, tokio::sync::mpsc::Receiver<News>);
 fn applier() -> (ApplyQueue, Machines, Ends) {
     let machine = Arc::new(RwLock::new(Machine { state: Last(0), applied: LogPosition::ZERO }));
     let (applied, of_applied) = watch::channel(LogIndex(0));
-    let (news, told) = crate::driver::news::news();
+    let (news, told) = crate::inbox::news::news();
     let id = NodeId::new(1).unwrap();
     let applier =
         Applier { id, machine: Arc::clone(&machine), applied, news, seconds: Histogram::noop() };

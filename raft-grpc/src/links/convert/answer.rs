@@ -2,9 +2,9 @@
 
 use raft_core::{LogIndex, LogPosition, NodeId, Term};
 
-use crate::driver::pending::Applied;
-use crate::driver::pending::{Answer, Failure};
 use crate::error::{NotApplied, ProposeError, Unknown};
+use crate::inbox::pending::Applied;
+use crate::inbox::pending::{Answer, Failure};
 use crate::links::wire;
 use crate::links::wire::answer::{self, Outcome, SizeLimit};
 

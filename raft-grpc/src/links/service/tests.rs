@@ -12,7 +12,7 @@ use tonic::Code;
 use tonic::transport::Channel;
 
 use super::*;
-use crate::driver::pending::Failure;
+use crate::inbox::pending::Failure;
 use crate::links::connect::connect;
 use crate::links::convert::answer_from_wire;
 use crate::links::handshake::identity_of;

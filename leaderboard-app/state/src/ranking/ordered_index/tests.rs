@@ -1,3 +1,5 @@
+//! The counted B+tree keeps its invariants, and answers as a sorted list does.
+
 use std::collections::BTreeSet;
 
 use proptest::prelude::*;

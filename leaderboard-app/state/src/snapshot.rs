@@ -29,7 +29,7 @@
 //! | text, 16 | *key*: the key, the fingerprint of its request |
 //! | 8 | *key*: the timestamp of the entry that decided it |
 //! | 8, 8 | *key*: term and index of that entry |
-//! | 1 to 34 | *key*: the outcome, from its kind on, as in a [`reply`](crate::log::reply) |
+//! | 1 to 34 | *key*: the outcome, from its kind on, as in a [`reply`](crate::reply) |
 //! | 16 | the [`Digest`] of the state |
 //! | 16 | XXH3 (128 bits, seed 0) of all bytes before |
 //!

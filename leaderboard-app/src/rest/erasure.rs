@@ -60,11 +60,11 @@ impl Erasure {
                 let mut done = self.done.lock().unwrap_or_else(PoisonError::into_inner);
                 *done = removal.max(*done);
                 drop(done);
-                tracing::info!("removed players are erased from the log on disk");
+                tracing::info!(target: "leaderboard_app::node::erasure", "removed players are erased from the log on disk");
                 Some(snapshot)
             }
             Err(why) => {
-                tracing::warn!("removed players are still in the log on disk: {why}");
+                tracing::warn!(target: "leaderboard_app::node::erasure", "removed players are still in the log on disk: {why}");
                 None
             }
         }

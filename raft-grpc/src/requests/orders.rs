@@ -11,11 +11,11 @@ use raft_core::{GroupId, NodeId};
 use tokio::time::{Instant, timeout_at};
 use tonic::{Code, Status};
 
-use super::{Done, OrderError, Orders, Wanted};
 use crate::links::connect::connect;
 use crate::links::convert::{order_outcome_from_wire, order_to_wire};
 use crate::links::handshake::Identity;
 use crate::links::wire;
+use crate::orders::{Done, OrderError, Orders, Wanted};
 use crate::requests::{Nobody, PAUSE_MIN, Requests};
 
 /// How much shorter the leader's timeout is than the caller's, so that the leader's answer arrives
@@ -95,7 +95,7 @@ async fn ask(
     let mut client = match connected {
         Ok(Ok(client)) => client,
         Ok(Err(why)) => {
-            tracing::debug!(node = %identity.id, "cannot ask {leader}: {why}");
+            tracing::debug!(target: "raft_grpc::orders::route", node = %identity.id, "cannot ask {leader}: {why}");
             return Err(not_begun());
         }
         Err(_elapsed) => return Err(not_begun()),
@@ -117,7 +117,7 @@ async fn ask(
             }
         }
         Ok(Err(status)) => {
-            tracing::debug!(node = %identity.id, "{leader} did not answer: {}", status.message());
+            tracing::debug!(target: "raft_grpc::orders::route", node = %identity.id, "{leader} did not answer: {}", status.message());
             Err(unanswered(leader, &status))
         }
         Err(_elapsed) => Err(OrderError::Timeout),

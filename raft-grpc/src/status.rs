@@ -6,7 +6,7 @@ use raft_core::{Event, GroupId, Instant as Moment, LogIndex, LogPosition, Node, 
 use raft_wal::{Space, Wal, WalStats};
 use tokio::sync::watch;
 
-use crate::driver::inbox::QueueDepths;
+use crate::inbox::QueueDepths;
 use crate::links::handshake::Identity;
 use crate::links::peer::Links;
 use crate::links::peer::PeerLink;

@@ -10,11 +10,15 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, Sleep, sleep_until};
 use tokio_util::sync::CancellationToken;
 
-use crate::driver::news::{News, NewsSender, news};
-use crate::driver::pending::{Proposal, ReadWaiter};
 use crate::error::Fatal;
+use crate::inbox::news::{News, NewsSender, news};
+use crate::inbox::pending::{Proposal, ReadWaiter};
 use crate::orders::{ORDERS_MAX, Order};
 use crate::queue::{Receiver, Sender, Weigh, queue};
+
+pub(crate) mod news;
+pub(crate) mod packing;
+pub(crate) mod pending;
 
 /// Completions of log writes. While this queue is full the log's thread waits, but only briefly:
 /// the driver never waits for the log.

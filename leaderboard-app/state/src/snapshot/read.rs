@@ -15,9 +15,9 @@ use crate::encoding::codec::{DecodeError, Reader};
 use crate::encoding::digest::Digest;
 use crate::idempotency::{Asked, Batch, Decision, IdempotencyKey, IdempotencyTable, Limits};
 use crate::leaderboard::Leaderboard;
-use crate::log::reply::Outcome;
 use crate::ranking::names::Names;
 use crate::ranking::standings::{Place, Restoring, Row, Scope, Standings};
+use crate::reply::Outcome;
 use crate::rules::{METADATA_BYTES_MAX, Rules, RulesChange, SeasonName};
 use crate::types::{self, BoardId};
 

@@ -9,7 +9,7 @@
 //! | 8, 8 | term and index of its last entry |
 //! | 8 | when it was taken, in milliseconds since 1970 |
 //! | 16 | XXH3 (128 bits, seed 0) of all bytes before |
-//! | rest | a [snapshot](crate::encoding::snapshot), which has its own hash |
+//! | rest | a [snapshot](crate::snapshot), which has its own hash |
 //!
 //! Integers are little-endian. Backups of earlier versions stay readable.
 
@@ -20,7 +20,7 @@ use raft_state_machine::{LogIndex, LogPosition, Term, Timestamp};
 use xxhash_rust::xxh3::xxh3_128;
 
 use crate::encoding::codec::{self, DecodeError, Reader};
-use crate::encoding::snapshot::Captured;
+use crate::snapshot::Captured;
 
 const MAGIC: &[u8; 8] = b"LBBACKUP";
 const VERSION: u8 = 1;
