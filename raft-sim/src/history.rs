@@ -7,14 +7,12 @@ use std::fmt;
 use bytes::Bytes;
 use raft_core::{LogIndex, LogPosition};
 
-mod replay;
-
 /// All operations of a run, in the order in which they began.
 #[derive(Clone, Debug, Default)]
 pub struct History {
-    operations: Vec<Record>,
+    pub(crate) operations: Vec<Record>,
     /// The operation that proposed each entry.
-    proposed: BTreeMap<LogPosition, usize>,
+    pub(crate) proposed: BTreeMap<LogPosition, usize>,
     /// The highest index that any client has been told.
     told: LogIndex,
 }
@@ -37,7 +35,7 @@ pub struct Record {
     /// known when the run is over, even if no client was told.
     pub decided: Option<(LogIndex, Bytes)>,
     /// The highest index that any client had been told when this operation began.
-    told: LogIndex,
+    pub(crate) told: LogIndex,
 }
 
 /// The request of a client.

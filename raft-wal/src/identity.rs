@@ -6,10 +6,12 @@ use crate::config::{CLUSTER_BYTES_MAX, WalConfig};
 use crate::disk::{Disk, NamedFile, random, remove, sync_directory};
 use crate::error::{DiskError, OpenError};
 use crate::format::{BLOCK_BYTES, FORMAT_VERSION, is_readable, put_u32, put_u64, u32_at, u64_at};
-use crate::shared_disk;
 
 pub(crate) const IDENTITY_FILE: &str = "IDENTITY";
 const TEMPORARY_FILE: &str = "IDENTITY.tmp";
+
+/// The journal of a shared disk, while it is created.
+pub(crate) const TEMPORARY_JOURNAL_FILE: &str = "JOURNAL.tmp";
 
 const MAGIC: &[u8; 8] = b"RAFTWALI";
 
@@ -179,7 +181,7 @@ pub(crate) fn is_temporary(name: &str) -> bool {
         let number = name.strip_prefix(prefix)?.strip_suffix(".tmp")?;
         number.parse::<u64>().ok()
     });
-    [TEMPORARY_FILE, shared_disk::TEMPORARY_FILE].contains(&name) || numbered.is_some()
+    [TEMPORARY_FILE, TEMPORARY_JOURNAL_FILE].contains(&name) || numbered.is_some()
 }
 
 /// Removes temporary files of an interrupted run, and nothing else: the directory may hold files of

@@ -37,8 +37,8 @@ use crate::file_disk::LOCK_FILE;
 use crate::identity::{IDENTITY_FILE, Identity, Stored, is_temporary};
 use crate::recovery::findings::Findings;
 use crate::recovery::plan;
-use crate::recovery::scan::{Replaced, Scan, SegmentFile, segment_files, take_replaced};
 use crate::recovery::{find_owner, is_put_aside};
+use crate::scan::{Replaced, Scan, SegmentFile, segment_files, take_replaced};
 use crate::snapshots::{JudgedSnapshot, SnapshotFiles, SnapshotStore};
 
 mod inspection;

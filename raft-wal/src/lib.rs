@@ -36,7 +36,7 @@
 //! | `format/` | records, batches, headers: pure functions between values and bytes |
 //! | `format/walk.rs` | the decision between torn and corrupt |
 //! | `log.rs` | [`Log`]: append, sync, roll, drop, repair; synchronous, over a [`Disk`] |
-//! | `recovery.rs`, `recovery/plan.rs` | opening a directory: finding damage, and what to do about it |
+//! | `recovery.rs`, `recovery/plan.rs`, `scan.rs` | opening a directory: finding damage, and what to do about it |
 //! | `snapshots.rs` | [`SnapshotStore`]: snapshots taken here, and those received in pieces |
 //! | `scrub.rs` | checking old data for damage |
 //! | `wal.rs`, `helpers.rs` | [`Wal`]: the log on a thread, with group commit, and its helper threads |
@@ -100,6 +100,8 @@ pub mod inspect;
 mod log;
 mod meters;
 mod recovery;
+mod report;
+mod scan;
 mod scrub;
 mod shared_disk;
 pub mod sim;

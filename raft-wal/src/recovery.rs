@@ -11,19 +11,17 @@ use crate::disk::{Disk, Guarded, remove, sync_directory};
 use crate::error::{DiskError, OpenError};
 use crate::identity::{IDENTITY_FILE, Identity, Stored, remove_temporary_files};
 use crate::log::Log;
+pub use crate::report::{Damage, RecoveryReport};
+use crate::scan::{BROKEN_SUFFIX, segment_files};
 use crate::shared_disk::JOURNAL_FILE;
 use crate::snapshots::{SnapshotFiles, SnapshotStore};
 
 pub(crate) mod findings;
 pub(crate) mod plan;
 pub(crate) mod replay;
-pub(crate) mod report;
-pub(crate) mod scan;
 mod together;
 
 use plan::Plan;
-pub use report::{Damage, RecoveryReport};
-use scan::{BROKEN_SUFFIX, segment_files};
 
 /// A log that was just opened, and the state that it restored.
 pub struct OpenedLog {

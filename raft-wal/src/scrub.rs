@@ -7,8 +7,8 @@ use raft_core::Snapshot;
 
 use crate::disk::Disk;
 use crate::format::header::Link;
-use crate::recovery::Damage;
-use crate::recovery::scan::{Scan, segment_files};
+use crate::report::Damage;
+use crate::scan::{Scan, segment_files};
 use crate::snapshots::SnapshotStore;
 
 /// A job that checks one file. [Run](ScrubJob::run) it on any thread.

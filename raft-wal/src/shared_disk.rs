@@ -37,6 +37,7 @@ use crate::disk::{Disk, DiskFile};
 use crate::error::{DiskError, OpenError, is_full};
 use crate::file_disk::FileDisk;
 use crate::format::{BLOCK_BYTES, round_up};
+use crate::identity::TEMPORARY_JOURNAL_FILE;
 
 mod commit;
 mod file;
@@ -51,9 +52,6 @@ use journal::Journal;
 
 /// The name of the journal file.
 pub(crate) const JOURNAL_FILE: &str = "JOURNAL";
-
-/// The name of the journal file until all of it is durable.
-pub(crate) const TEMPORARY_FILE: &str = "JOURNAL.tmp";
 
 /// The minimum length of each half of a journal, in bytes.
 pub const JOURNAL_HALF_BYTES_MIN: u64 = 16 * BLOCK_BYTES as u64;

@@ -4,7 +4,7 @@
 use raft_core::{Membership, NodeId};
 
 use super::Simulation;
-use super::kinds::Kind;
+use crate::kinds::Kind;
 use crate::machine::Workload;
 
 /// The goal of the operators.

@@ -7,8 +7,8 @@ use raft_core::{Input, LogPosition, NodeId, RoleKind};
 use raft_wal::Repair;
 use raft_wal::sim::{Fault, FaultRule, Operation};
 
-use super::kinds::{Kind, Moment};
 use super::{Happening, Simulation};
+use crate::kinds::{Kind, Moment};
 use crate::machine::Workload;
 use crate::storage::Storage;
 use crate::storage::shipping::{Progress, Store};

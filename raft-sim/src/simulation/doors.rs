@@ -11,8 +11,8 @@ use raft_core::{
     NodeId, NotAdmitted, RoleKind,
 };
 
-use super::kinds::Kind;
 use super::{Happening, Simulation};
+use crate::kinds::Kind;
 use crate::machine::Workload;
 use crate::storage::Storage;
 

@@ -7,8 +7,8 @@ use std::time::Duration;
 use raft_core::{Consistency, Envelope, Input, Instant, NodeId};
 
 use super::churn::Goal;
-use super::kinds::Kind;
 use super::{Happening, Simulation};
+use crate::kinds::Kind;
 use crate::machine::Workload;
 
 /// The kinds of faults for `fault`. Each seed chooses some of them.

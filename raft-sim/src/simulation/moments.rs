@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use raft_core::{Envelope, Event, Ignored, Message, NodeId};
 
-use super::kinds::{Kind, Moment};
 use super::{Happening, Simulation};
+use crate::kinds::{Kind, Moment};
 use crate::machine::Workload;
 
 impl<W: Workload> Simulation<W> {

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use raft_core::{Envelope, NodeId};
 
-use super::kinds::Kind;
 use super::{Happening, Simulation};
+use crate::kinds::Kind;
 use crate::machine::Workload;
 use crate::transcript;
 

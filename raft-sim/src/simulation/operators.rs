@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use raft_core::{Entry, Envelope, LogIndex, LogPosition, Membership, NodeId, Payload};
 
-use super::kinds::{Kind, Moment};
 use super::{Happening, Simulation};
 use crate::cluster::n;
+use crate::kinds::{Kind, Moment};
 use crate::machine::Workload;
 use crate::storage::Storage;
 use crate::storage::shipping::Store;

@@ -8,8 +8,8 @@ use raft_wal::SEGMENT_BYTES_MIN;
 
 use super::clients::ClientOptions;
 use super::faults::FAULTS;
-use super::kinds::{Kind, Moment};
 use crate::digest::seed_of;
+use crate::kinds::{Kind, Moment};
 use crate::storage::shipping::Store;
 
 /// The options of a simulation, drawn from its seed.

@@ -9,10 +9,10 @@ use raft_core::{
 };
 
 use super::clients::{Client, OPERATION_MAX, at};
-use super::kinds::Kind;
 use super::network::Flapping;
 use super::traffic::Traffic;
 use super::{Happening, Simulation};
+use crate::kinds::Kind;
 use crate::machine::Workload;
 use crate::transcript;
 use raft_wal::sim::{Fault, FaultRule, Operation};

@@ -5,7 +5,7 @@ use std::time::Duration;
 use raft_core::Event;
 use raft_wal::RecoveryReport;
 
-use super::kinds::{self, Counts, Kind, Moment};
+use crate::kinds::{self, Counts, Kind, Moment};
 use crate::storage::shipping::Store;
 
 /// A group of related counts.

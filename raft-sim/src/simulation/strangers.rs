@@ -14,10 +14,10 @@ use raft_core::{
     Status, Term, Timestamp,
 };
 
-use super::kinds::Kind;
 use super::{Happening, Simulation};
 use crate::cluster::n;
 use crate::digest::Digest;
+use crate::kinds::Kind;
 use crate::machine::Workload;
 use crate::storage::Storage;
 

@@ -12,7 +12,7 @@ use crate::format::BLOCK_BYTES;
 use crate::format::batch::BATCH_HEADER_BYTES;
 use crate::format::header::SegmentHeader;
 use crate::recovery::Damage;
-use crate::recovery::scan::{Scan, ScannedBatch, SegmentFile};
+use crate::scan::{Scan, ScannedBatch, SegmentFile};
 
 /// The summary of a segment: its header, and where and why its data end.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -9,9 +9,9 @@ use crate::disk::Disk;
 use crate::error::OpenError;
 use crate::identity::Stored;
 use crate::recovery::replay::{Contradiction, Replay, Unsound};
-use crate::recovery::report::{Damage, RecoveryReport};
-use crate::recovery::scan::{Scan, segment_files, take_replaced};
 use crate::recovery::together::scan_all;
+use crate::report::{Damage, RecoveryReport};
+use crate::scan::{Scan, segment_files, take_replaced};
 use crate::snapshots::{JudgedSnapshot, SnapshotFiles};
 
 /// Everything that recovery read.

@@ -23,8 +23,8 @@ use crate::identity::Stored;
 use crate::log::continued::{Continued, Sealed, Tail, TailBatch};
 use crate::recovery::findings::Findings;
 use crate::recovery::replay::Replay;
-use crate::recovery::report::{Damage, RecoveryReport};
-use crate::recovery::scan::{Scan, ScannedBatch};
+use crate::report::{Damage, RecoveryReport};
+use crate::scan::{Scan, ScannedBatch};
 use crate::snapshots::{SnapshotFiles, is_snapshot, snapshot_name};
 
 /// The plan for opening a directory.

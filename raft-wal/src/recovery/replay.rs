@@ -3,7 +3,7 @@
 use raft_core::{Entry, GroupId, LogBase, LogIndex, LogPosition};
 
 use crate::format::record::Record;
-use crate::recovery::scan::Scan;
+use crate::scan::Scan;
 use crate::state::LogState;
 
 /// The log from a run of segments.

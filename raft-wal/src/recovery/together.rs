@@ -10,7 +10,7 @@ use std::vec::IntoIter;
 
 use crate::disk::Disk;
 use crate::error::OpenError;
-use crate::recovery::scan::{Scan, SegmentFile};
+use crate::scan::{Scan, SegmentFile};
 
 /// The length of a segment from which a second thread is worth starting.
 const SECOND_THREAD_FROM: u64 = 1 << 20;

@@ -14,7 +14,7 @@ use std::io;
 
 use super::group::{IDENTITY_OF_FIRST, belongs_to_another};
 use super::journal::Journal;
-use super::{JOURNAL_FILE, TEMPORARY_FILE};
+use super::{JOURNAL_FILE, TEMPORARY_JOURNAL_FILE};
 use crate::disk::{Disk, NamedFile, random, remove, sync_directory};
 use crate::error::{DiskError, OpenError};
 use crate::format::journal::{
@@ -32,8 +32,8 @@ const JOURNAL_BYTES_MAX: u64 = 1 << 30;
 pub(super) fn open(disk: &dyn Disk, half_bytes: u64) -> Result<Journal, OpenError> {
     let names = disk.list().map_err(DiskError::of("list", "the directory"))?;
     let has = |name: &str| names.iter().any(|it| it == name);
-    if has(TEMPORARY_FILE) {
-        remove(disk, TEMPORARY_FILE)?;
+    if has(TEMPORARY_JOURNAL_FILE) {
+        remove(disk, TEMPORARY_JOURNAL_FILE)?;
     }
     let directory = if has(JOURNAL_FILE) {
         let (content, length) = NamedFile::read(disk, JOURNAL_FILE, JOURNAL_BYTES_MAX)?;
@@ -75,7 +75,7 @@ fn take_over(disk: &dyn Disk, is_done: bool) -> Result<(), DiskError> {
 /// name of the old one may exist only in the memory of the system, after a failed sync of the
 /// directory.
 fn begin(disk: &dyn Disk, half_bytes: u64, directory: u128) -> Result<Journal, DiskError> {
-    let mut file = NamedFile::create(disk, TEMPORARY_FILE.to_owned())?;
+    let mut file = NamedFile::create(disk, TEMPORARY_JOURNAL_FILE.to_owned())?;
     fill(&file, 2 * half_bytes)?;
     let header = JournalHeader { generation: 1, salt: random(disk)?, directory, previous_end: 0 };
     Journal::write_header(&file, half_bytes, &header)?;

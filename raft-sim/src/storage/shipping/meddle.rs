@@ -4,7 +4,7 @@
 use raft_wal::sim::Damage;
 
 use super::Store;
-use crate::simulation::Kind;
+use crate::kinds::Kind;
 
 /// How many copies of files are kept, to be put back later.
 const COPIES_MAX: usize = 6;

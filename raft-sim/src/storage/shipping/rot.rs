@@ -3,7 +3,7 @@
 use raft_wal::sim::Damage;
 
 use super::Store;
-use crate::simulation::Kind;
+use crate::kinds::Kind;
 
 pub(super) const SECTOR_BYTES: u64 = 512;
 /// The size of a segment's header, as long as there are few members.

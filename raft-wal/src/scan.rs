@@ -11,7 +11,7 @@ use crate::format::batch::Outcome;
 use crate::format::header::{HeaderError, Link, SEGMENT_PREFIX, SegmentHeader, segment_name};
 use crate::format::record::Record;
 use crate::format::walk::{Batch, End, Step, Walker};
-use crate::recovery::report::Damage;
+use crate::report::Damage;
 
 /// The valid segment numbers. Segments are numbered one by one from 1. No log reaches the end of
 /// this range, so there is always a next number.

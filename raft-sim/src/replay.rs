@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use raft_core::{Entry, LogIndex, LogPosition, Payload};
 
-use super::{End, Freshness, History, Record, Request};
+use crate::history::{End, Freshness, History, Record, Request};
 use crate::machine::{StateMachine, Words, Workload};
 use crate::reference::apply_entry;
 
