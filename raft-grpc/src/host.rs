@@ -148,7 +148,7 @@ impl Host {
         let host = self.network.identity.directory();
         let recovered = Recovered::open(&self.config, group, life, Box::new(open), host).await;
         let recovered = recovered.inspect_err(|error| {
-            tracing::error!(target: "raft_grpc::host", node = %self.config.id, group = group.0, "cannot start a group: {error}");
+            tracing::error!(node = %self.config.id, group = group.0, "cannot start a group: {error}");
         })?;
         let stages = recovered.start_stages(&self.config, machine).await?;
         recovered.enter(&self.network.identity);
@@ -234,7 +234,7 @@ impl Host {
         }
         self.network.end().await;
         if close_in_time(move || drop(self.disk)).await.is_err() {
-            tracing::error!(target: "raft_grpc::host", node = %self.config.id, "the disk does not answer: it is left as it is");
+            tracing::error!(node = %self.config.id, "the disk does not answer: it is left as it is");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The binary encodings of the state, and digests of it.
+//! The codec of all binary formats, and digests of the state.
 
 pub mod codec;
 pub mod digest;

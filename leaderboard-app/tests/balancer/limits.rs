@@ -111,7 +111,11 @@ async fn all_bodies_together_are_bounded(way: Way) {
     node.behave(|_| Act::Hang);
     for _ in 0..2 {
         let late = front.request("POST", "/", &[("request-timeout", "200ms")], &body).await;
-        assert_ne!(late.json()["code"], "overloaded", "so does one that gets no answer");
+        let code = &late.json()["code"];
+        assert!(
+            code == "no_node_reachable" || code == "deadline_passed",
+            "a request without an answer frees its share too: {code}"
+        );
     }
 }
 

@@ -385,12 +385,14 @@ fn node_arguments(
         format!("--raft={}", raft[at]),
         format!("--peers={}", list(raft)),
         format!("--http-peers={}", list(http)),
-        // Both schedulers, whatever the number of processors is.
-        format!("--threads={}", 1 + at % 2),
         // Take a snapshot every few thousand scores, so that a node that was away gets one.
         "--snapshot-after-bytes=64KiB".to_owned(),
         "--trailing-bytes-max=16KiB".to_owned(),
     ];
+    if cfg!(debug_assertions) {
+        // Tests use both schedulers on any machine. Benchmarks keep the default.
+        arguments.push(format!("--threads={}", 1 + at % 2));
+    }
     if !raft[at].ip().is_loopback() {
         arguments.push("--insecure-peers".to_owned());
     }
