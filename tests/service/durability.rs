@@ -17,6 +17,7 @@ use crate::Running;
 use crate::real::Result;
 use crate::real::client::{Client, Outcome, Vote};
 use crate::real::cluster::Cluster;
+use crate::real::polling::{PATIENCE, Polling};
 use order::Change;
 use strace::Call;
 
@@ -25,7 +26,6 @@ mod order;
 #[path = "../../raft-wal/tests/real/strace.rs"]
 mod strace;
 
-const PATIENCE: Duration = Duration::from_secs(60);
 const DISK_FAILURE: i32 = 4;
 const PLAYER: &str = "alice";
 /// The system calls with which servers and clients receive and send.
@@ -63,14 +63,12 @@ async fn a_failed_sync_ends_the_node(keep: &Path) -> Result<()> {
     let mut cluster = Cluster::start_under(keep, 1, under).await?;
     let client = Client::new();
     let mut acknowledged = 0;
-    let deadline = Instant::now() + PATIENCE;
+    let polling = Polling::start();
     loop {
         match vote(&client, &cluster, 1).await? {
             Outcome::Acknowledged => acknowledged += 1,
             // The node does not lead yet.
-            Outcome::NotApplied if acknowledged == 0 && Instant::now() < deadline => {
-                sleep(Duration::from_millis(20)).await;
-            }
+            Outcome::NotApplied if acknowledged == 0 => polling.pause_or("no leader").await?,
             _ => break,
         }
         if acknowledged > 100 {
@@ -195,12 +193,11 @@ async fn vote(client: &Client, cluster: &Cluster, node: usize) -> Result<Outcome
 /// The score of the player, once the only node leads again.
 async fn total_after_restart(client: &Client, cluster: &Cluster) -> Result<u64> {
     let path = format!("/player_rankings?player={PLAYER}");
-    let deadline = Instant::now() + PATIENCE;
+    let polling = Polling::start();
     loop {
         match client.get(cluster.address_of(1), &path).await {
             Ok(ranking) => return Ok(ranking["score"].as_u64().ok_or("no score")?),
-            Err(error) if Instant::now() > deadline => return Err(error),
-            Err(_) => sleep(Duration::from_millis(20)).await,
+            Err(error) => polling.pause_or(error).await?,
         }
     }
 }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use http::Response;
 use http_body_util::Full;
 use serde_json::Value;
@@ -87,8 +88,8 @@ async fn who_is_late_is_out_if_others_are_not(way: Way) {
     // The request may be the cause, not the node.
     let front = way.before(&nodes.each_ref()).await;
     nodes[1].behave(move |_| late());
-    for _ in 0..8 {
-        assert_eq!(front.get("/").await.status, 504);
+    for reply in join_all((0..8).map(|_| front.get("/"))).await {
+        assert_eq!(reply.status, 504);
     }
     for node in [0, 1] {
         assert_eq!(status_of(&front, node).await["ejections"], 0);

@@ -157,7 +157,7 @@ async fn leadership_stays_where_nobody_else_votes_and_a_snapshot_is_cut() {
     server.stop().await;
 }
 
-/// The state forgets a removed player at once, but the log still names him.
+/// The state forgets a removed player at once, but the log still has the name.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_removed_person_leaves_the_disk_with_the_next_snapshot() {
     let server = Server::start().await;

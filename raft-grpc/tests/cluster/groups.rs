@@ -297,7 +297,7 @@ fn a_group_that_answers_nobody_leaves_the_others_their_share_of_the_way_to_the_l
     }
     drop(closed);
     let outcomes = cluster.block_on(waiting.join_all());
-    // On a busy machine the leader may change. Nobody may wait until his patience ends.
+    // On a busy machine the leader may change. Nobody may wait until the deadline.
     let fair: [ProposeError; 4] = [
         NotApplied::Busy.into(),
         NotApplied::Superseded.into(),

@@ -9,23 +9,8 @@ mod wire;
 
 use raft_grpc::{OrderError, RaftHandle};
 
-use crate::harness::{Cluster, Counter, PATIENCE, id, number_command, wait_for};
-
-/// Adds 1 `times` times, with a hundred clients.
-fn count(cluster: &Cluster, at: usize, times: u64) {
-    cluster.block_on(async {
-        let mut tasks = tokio::task::JoinSet::new();
-        for client in 0..100 {
-            let handle = cluster.handle(at);
-            tasks.spawn(async move {
-                for _ in (client..times).step_by(100) {
-                    handle.propose(number_command(1)).await.expect("nothing is broken");
-                }
-            });
-        }
-        tasks.join_all().await;
-    });
-}
+use crate::harness::{Cluster, Counter, PATIENCE, id, wait_for};
+use crate::snapshots::count;
 
 /// Sends an operator request to the leader, and repeats it if the leader changes.
 fn order<T>(

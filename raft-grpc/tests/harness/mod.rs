@@ -181,7 +181,10 @@ impl Cluster {
             .collect();
         let configs = (1..).zip(&addresses).map(|(number, &address)| {
             let data_dir = dir.path().join(format!("n{number}"));
-            NodeConfig::new("test", id(number), data_dir, address, peers.clone())
+            let mut config = NodeConfig::new("test", id(number), data_dir, address, peers.clone());
+            // Each node fills its first segments with zeros, which takes longer than most tests.
+            config.segment_bytes = 2 << 20;
+            config
         });
         let configs = configs.collect();
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();

@@ -3,8 +3,8 @@
 
 use std::time::Instant;
 
-use crate::history::space::{Full, PATIENCE, entry};
-use crate::support::{Random, Twin, open, twin_of};
+use crate::history::space::{Full, entry};
+use crate::support::{PATIENCE, Random, Twin, open, twin_of};
 use raft_wal::sim::SimDisk;
 use raft_wal::{Space, WalError};
 

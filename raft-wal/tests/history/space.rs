@@ -5,7 +5,7 @@ use std::sync::mpsc::{Receiver, channel};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use crate::support::{Random, command, config, members, node, open, with};
+use crate::support::{PATIENCE, Random, command, config, members, node, open, with};
 use bytes::Bytes;
 use raft_core::{
     HardState, Incoming, LogBase, LogIndex, LogPosition, Snapshot, Term, Timestamp, Write,
@@ -13,8 +13,6 @@ use raft_core::{
 use raft_wal::sim::{Fault, FaultRule, Operation, SimDisk};
 use raft_wal::{Completion, Opened, Space, Wal};
 use xxhash_rust::xxh3::xxh3_128;
-
-pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
 
 fn base(index: u64) -> LogBase {
     LogBase {

@@ -4,15 +4,12 @@ use std::io;
 use std::sync::mpsc::{Receiver, SyncSender, channel, sync_channel};
 use std::sync::{Arc, Mutex};
 use std::thread;
-use std::time::{Duration, Instant};
 
 use crate::support::between::{Between, Meddler};
-use crate::support::{command, config, with};
+use crate::support::{PATIENCE, command, config, wait_until, with};
 use raft_core::Write;
 use raft_wal::sim::SimDisk;
 use raft_wal::{Completion, Opened, SEGMENT_BYTES_MIN, Space, Wal};
-
-const PATIENCE: Duration = Duration::from_secs(30);
 
 /// The preparation of the first segment waits until the test decides its outcome.
 struct Slow(Mutex<Receiver<io::Result<()>>>);
@@ -64,14 +61,6 @@ impl Test {
     fn segments(&self) -> usize {
         self.disk.names().iter().filter(|name| name.starts_with("segment-")).count()
     }
-
-    fn wait_until(&self, what: &str, is_so: impl Fn(&Self) -> bool) {
-        let deadline = Instant::now() + PATIENCE;
-        while !is_so(self) {
-            assert!(Instant::now() < deadline, "waited for ever: {what}");
-            thread::yield_now();
-        }
-    }
 }
 
 /// The log found room by itself meanwhile. While there seems to be no room, nobody writes commands,
@@ -81,9 +70,9 @@ impl Test {
 fn a_segment_that_could_not_be_prepared_in_time_is_no_lasting_shortage() {
     let test = Test::new();
     test.end.send(Err(io::ErrorKind::StorageFull.into())).unwrap();
-    test.wait_until("the shortage", |it| it.wal.space() == Space::Low);
+    wait_until("the shortage", || test.wal.space() == Space::Low);
     test.end.send(Ok(())).unwrap();
-    test.wait_until("its end", |it| it.wal.space() == Space::Ample);
+    wait_until("its end", || test.wal.space() == Space::Ample);
 }
 
 /// The late segment is kept for the next roll. A second one would remain until the next start.

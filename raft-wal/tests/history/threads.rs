@@ -8,12 +8,10 @@ use std::sync::mpsc::{Receiver, channel};
 use std::time::Duration;
 
 use crate::support::between::{Between, Meddler};
-use crate::support::{Random, Twin, command, config, twin_of, with};
+use crate::support::{PATIENCE, Random, Twin, command, config, twin_of, with};
 use raft_core::{HardState, LogBase, LogIndex, LogPosition, Term, Timestamp, Write};
 use raft_wal::sim::{Damage, Fault, FaultRule, SimDisk};
 use raft_wal::{Completion, OpenError, OpenErrorKind, Opened, Repair, Wal, WalError};
-
-const PATIENCE: Duration = Duration::from_secs(30);
 
 fn open_in(dir: &std::path::Path) -> Result<(Opened, Receiver<Completion>), OpenError> {
     let (done, completions) = channel();

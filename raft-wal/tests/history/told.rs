@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use crate::support::between::{Between, Meddler};
 use crate::support::watched::Watched;
-use crate::support::{command, config, with};
+use crate::support::{PATIENCE, command, config, wait_until, with};
 use metrics::{
     Counter, Gauge, GaugeFn, Histogram, HistogramFn, Key, KeyName, Metadata, Recorder,
     SharedString, Unit,
@@ -17,8 +17,6 @@ use metrics::{
 use raft_core::{HardState, Term, Write};
 use raft_wal::sim::{Damage, Fault, FaultRule, SimDisk};
 use raft_wal::{Completion, Disk, Opened, Repair, Space, Wal, WalConfig, WalError, WalStats};
-
-const PATIENCE: Duration = Duration::from_secs(30);
 
 /// An entry; all have the same size.
 fn entry(index: u64) -> Write {
@@ -238,14 +236,6 @@ fn metrics_are_there_from_the_start_and_count_syncs() {
     assert_eq!(collector.histogram("wal_batch_entries"), [2.0, 1.0]);
     let took: f64 = collector.histogram("wal_sync_seconds").iter().sum();
     assert!((took - wal.stats().total_sync.as_secs_f64()).abs() < 1e-6, "{took}");
-}
-
-fn wait_until(what: &str, is_so: impl Fn() -> bool) {
-    let deadline = Instant::now() + PATIENCE;
-    while !is_so() {
-        assert!(Instant::now() < deadline, "waited for ever: {what}");
-        std::thread::yield_now();
-    }
 }
 
 /// Reports when the preparation of a segment begins, and waits for its outcome.

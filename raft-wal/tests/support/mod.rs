@@ -9,6 +9,7 @@ pub(crate) mod snapshots;
 pub(crate) mod watched;
 
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use raft_core::{
     Entry, HardState, LogIndex, LogPosition, Membership, NodeId, Payload, Restored, Term,
@@ -16,6 +17,17 @@ use raft_core::{
 };
 use raft_wal::sim::SimDisk;
 use raft_wal::{Log, OpenError, OpenedLog, SEGMENT_BYTES_MIN, WalConfig};
+
+/// The time after which a test gives up waiting for the log's threads.
+pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
+
+pub(crate) fn wait_until(what: &str, is_so: impl Fn() -> bool) {
+    let deadline = Instant::now() + PATIENCE;
+    while !is_so() {
+        assert!(Instant::now() < deadline, "waited for ever: {what}");
+        std::thread::yield_now();
+    }
+}
 
 pub(crate) fn node(id: u64) -> NodeId {
     NodeId::new(id).unwrap()

@@ -138,15 +138,18 @@ impl Search {
 
     /// Visits all successors of the states at one depth.
     fn level(&mut self, now: &Rows, next: &mut Rows) -> Result<(), Stop> {
-        let (mut rows, mut moves) = (Rows::default(), Vec::new());
+        let (mut rows, mut moves, mut keys) = (Rows::default(), Vec::new(), Vec::new());
         for row in now.iter() {
             rows.clear();
             moves.clear();
             let expanded = self.model.expand(row, &mut rows, &mut moves);
             let from = fingerprint(row);
-            for (successor, &by) in rows.iter().zip(&moves) {
+            keys.clear();
+            keys.extend(rows.iter().map(fingerprint));
+            self.table.prefetch(&keys);
+            for ((successor, &by), &key) in rows.iter().zip(&moves).zip(&keys) {
                 self.transitions += 1;
-                if !self.table.insert(fingerprint(successor), from) {
+                if !self.table.insert(key, from) {
                     continue;
                 }
                 if let Err(what) = self.model.check(successor) {

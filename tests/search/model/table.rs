@@ -23,6 +23,12 @@ impl Table {
         (self.keys.len() + self.parents.as_ref().map_or(0, Vec::len)) * size_of::<u64>()
     }
 
+    /// Reads the slots of these fingerprints, so that the processor waits for all of them together.
+    pub fn prefetch(&self, keys: &[u64]) {
+        let slots = keys.iter().map(|&key| self.keys[key as usize & (self.keys.len() - 1)]);
+        std::hint::black_box(slots.fold(0, |all, slot| all ^ slot));
+    }
+
     /// Returns true if the fingerprint is new.
     pub fn insert(&mut self, key: u64, parent: u64) -> bool {
         if self.count * 4 >= self.keys.len() * 3 {

@@ -13,9 +13,9 @@ use super::wires::{HERE, Wires};
 use crate::real::Result;
 use crate::real::client::Client;
 use crate::real::cluster::Cluster;
+use crate::real::polling::Polling;
 
 const NODES: usize = 3;
-const PATIENCE: Duration = Duration::from_secs(60);
 /// This many more votes and reads are progress.
 const PROGRESS: u64 = 100;
 /// The most memory that a leader may gain while a follower lags. Keeping a second copy of all
@@ -308,14 +308,11 @@ async fn soon<T>(answer: impl Future<Output = Result<T>>) -> Option<T> {
 }
 
 async fn eventually<T>(otherwise: &str, done: impl AsyncFn() -> Result<Option<T>>) -> Result<T> {
-    let deadline = Instant::now() + PATIENCE;
+    let polling = Polling::start();
     loop {
         if let Some(done) = done().await? {
             return Ok(done);
         }
-        if Instant::now() > deadline {
-            return Err(otherwise.into());
-        }
-        sleep(Duration::from_millis(20)).await;
+        polling.pause_or(otherwise).await?;
     }
 }

@@ -11,14 +11,13 @@ use tokio::time::{Instant, sleep};
 use crate::real::Result;
 use crate::real::client::{Client, Outcome, Vote};
 use crate::real::cluster::Cluster;
+use crate::real::polling::Polling;
 
 const CLIENTS: u64 = 32;
 const VOTES: u64 = 6_000;
 /// How many votes a killed node misses: more than the log keeps, so that it needs a snapshot.
 const MISSED: u64 = 400;
 const PLAYERS: u64 = 150;
-/// The timeout for the cluster to recover from a fault.
-pub(super) const PATIENCE: Duration = Duration::from_secs(60);
 
 /// The results that the clients know, to compare with the state of the nodes.
 #[derive(Default)]
@@ -139,12 +138,9 @@ async fn vote_until_acknowledged(
     vote: &Vote,
     ledger: &Ledger,
 ) -> Result<()> {
-    let deadline = Instant::now() + PATIENCE;
+    let polling = Polling::start();
     while client.vote(cluster.address(), vote).await? != Outcome::Acknowledged {
-        if Instant::now() > deadline {
-            return Err(format!("never acknowledged: {vote:?}").into());
-        }
-        sleep(Duration::from_millis(20)).await;
+        polling.pause_or(format!("never acknowledged: {vote:?}")).await?;
     }
     ledger.acknowledge(vote);
     Ok(())
@@ -188,12 +184,9 @@ async fn vote_many(
 }
 
 pub(super) async fn wait_until(reached: impl Fn() -> bool) -> Result<()> {
-    let deadline = Instant::now() + PATIENCE;
+    let polling = Polling::start();
     while !reached() {
-        if Instant::now() > deadline {
-            return Err("the clients make no progress".into());
-        }
-        sleep(Duration::from_millis(5)).await;
+        polling.pause_or("the clients make no progress").await?;
     }
     Ok(())
 }
@@ -201,8 +194,8 @@ pub(super) async fn wait_until(reached: impl Fn() -> bool) -> Result<()> {
 /// The node that reports itself as the leader, of several the one with the latest term.
 pub(crate) async fn leader_of(cluster: &Cluster) -> Result<usize> {
     let client = Client::new();
-    let deadline = Instant::now() + PATIENCE;
-    while Instant::now() < deadline {
+    let polling = Polling::start();
+    loop {
         let mut leaders = Vec::new();
         for id in cluster.ids() {
             let Ok(seen) = client.get(cluster.address_of(id), "/v1/cluster").await else {
@@ -215,24 +208,20 @@ pub(crate) async fn leader_of(cluster: &Cluster) -> Result<usize> {
         if let Some((_, id)) = leaders.into_iter().max() {
             return Ok(id);
         }
-        sleep(Duration::from_millis(20)).await;
+        polling.pause_or("no node leads").await?;
     }
-    Err("no node leads".into())
 }
 
 /// Waits until all nodes have the same index and digest. Their totals must match the ledger.
 pub(super) async fn all_agree(cluster: &Cluster, ledger: &Ledger) -> Result<()> {
     let client = Client::new();
-    let deadline = Instant::now() + PATIENCE;
+    let polling = Polling::start();
     loop {
         let seen = states(&client, cluster).await;
         if seen.as_ref().is_ok_and(|seen| seen.iter().all(|state| *state == seen[0])) {
             break;
         }
-        if Instant::now() > deadline {
-            return Err(format!("the nodes do not come to the same state: {seen:?}").into());
-        }
-        sleep(Duration::from_millis(50)).await;
+        polling.pause_or(format!("the nodes do not come to the same state: {seen:?}")).await?;
     }
     for id in cluster.ids() {
         let path = "/player_rankings?limit=1000";

@@ -13,10 +13,11 @@ use serde_json::{Value, json};
 use tokio::task::LocalSet;
 use tokio::time::{Instant, sleep};
 
-use super::chaos::{PATIENCE, leader_of, wait_until};
+use super::chaos::{leader_of, wait_until};
 use crate::real::Result;
 use crate::real::client::Client;
 use crate::real::cluster::Cluster;
+use crate::real::polling::{PATIENCE, Polling};
 
 const CLIENTS: u64 = 16;
 const REQUESTS: u64 = 1_600;
@@ -130,15 +131,18 @@ async fn until_answered(
     key: &str,
     body: &Value,
 ) -> Result<Value> {
-    let deadline = Instant::now() + PATIENCE;
+    let polling = Polling::start();
     loop {
         match client.write(address, method, path, key, body).await {
             Ok((StatusCode::OK | StatusCode::CREATED, answer)) => return Ok(answer),
-            Ok((status, answer)) if !status.is_server_error() || Instant::now() > deadline => {
-                return Err(format!("{status} to {method} {path}: {answer}").into());
+            Ok((status, answer)) => {
+                let failure = format!("{status} to {method} {path}: {answer}");
+                if !status.is_server_error() {
+                    return Err(failure.into());
+                }
+                polling.pause_or(failure).await?;
             }
-            Err(error) if Instant::now() > deadline => return Err(error),
-            _ => sleep(Duration::from_millis(20)).await,
+            Err(error) => polling.pause_or(error).await?,
         }
     }
 }

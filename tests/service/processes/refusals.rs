@@ -5,17 +5,14 @@ use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use tokio::time::{Instant, sleep};
-
 use crate::real::Result;
 use crate::real::client::{Client, Outcome, Vote};
 use crate::real::cluster::Cluster;
+use crate::real::polling::{PATIENCE, Polling};
 
 /// More than the usual variation of a node's memory, and less than a hundredth of one such message.
 const FLOOD_MEMORY_MAX: u64 = 12 << 20;
 const REFUSED_FOR_SAFETY: i32 = 3;
-/// The timeout for a node to catch up with the others.
-const PATIENCE: Duration = Duration::from_secs(60);
 
 /// A second node on a running node's directory is refused, and so is another node's identity.
 pub(crate) async fn one_directory_is_for_one_node(
@@ -164,12 +161,9 @@ fn endless_message() -> Vec<u8> {
 /// Reads at a node, which must first catch up with all acknowledged writes.
 async fn read_at(cluster: &Cluster, id: usize) -> Result<()> {
     let client = Client::new();
-    let deadline = Instant::now() + PATIENCE;
+    let polling = Polling::start();
     while let Err(error) = client.get(cluster.address_of(id), "/top_n_scores?n=1").await {
-        if Instant::now() > deadline {
-            return Err(format!("node {id} cannot be read: {error}").into());
-        }
-        sleep(Duration::from_millis(20)).await;
+        polling.pause_or(format!("node {id} cannot be read: {error}")).await?;
     }
     Ok(())
 }
@@ -178,16 +172,13 @@ async fn read_at(cluster: &Cluster, id: usize) -> Result<()> {
 /// committed.
 async fn stops_limping(cluster: &Cluster, id: usize) -> Result<()> {
     let client = Client::new();
-    let deadline = Instant::now() + PATIENCE;
+    let polling = Polling::start();
     loop {
         let state = client.get(cluster.address_of(id), "/v1/cluster").await?;
         if state["log"]["limping"] == false {
             return Ok(());
         }
-        if Instant::now() > deadline {
-            return Err(format!("it was filled up, and still limps: {state}").into());
-        }
-        sleep(Duration::from_millis(20)).await;
+        polling.pause_or(format!("it was filled up, and still limps: {state}")).await?;
     }
 }
 

@@ -7,11 +7,11 @@ use std::time::Duration;
 use tokio::task::LocalSet;
 use tokio::time::{Instant, sleep};
 
-use super::chaos::PATIENCE;
 use crate::networks::load::Load;
 use crate::real::Result;
 use crate::real::client::Client;
 use crate::real::cluster::Cluster;
+use crate::real::polling::PATIENCE;
 
 /// New nodes replace all members one after the other, including the leader. The clients' history
 /// must be linearizable, and the new members must reach the same state.

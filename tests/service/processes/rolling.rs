@@ -7,10 +7,11 @@ use std::rc::Rc;
 use tokio::task::{JoinHandle, LocalSet};
 use tokio::time::Instant;
 
-use super::chaos::{Ledger, PATIENCE, all_agree, wait_until};
+use super::chaos::{Ledger, all_agree, wait_until};
 use crate::real::Result;
 use crate::real::client::{Client, Outcome, Vote};
 use crate::real::cluster::Cluster;
+use crate::real::polling::PATIENCE;
 
 const CLIENTS: u64 = 16;
 const RESTARTS: usize = 6;

@@ -180,9 +180,14 @@ mod tests {
 
     use super::*;
 
+    /// Parses the pattern once; a plain text would be parsed for each name.
+    fn name() -> impl Strategy<Value = String> {
+        prop::string::string_regex("[ab]{1,4}|[ab]{15,18}|\\PC{1,16}").unwrap()
+    }
+
     proptest! {
         #[test]
-        fn a_name_keeps_its_number(names in prop::collection::vec("[ab]{1,4}|[ab]{15,18}|\\PC{1,16}", 0..200)) {
+        fn a_name_keeps_its_number(names in prop::collection::vec(name(), 0..200)) {
             let mut numbers = Names::default();
             let mut twin: Vec<&str> = Vec::new();
             for name in &names {
