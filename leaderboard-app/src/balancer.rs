@@ -31,6 +31,7 @@ mod budget;
 mod client;
 mod config;
 mod counters;
+mod ejection;
 mod forward;
 mod health;
 #[cfg(any(test, fuzzing))]
@@ -46,7 +47,6 @@ mod request;
 mod rotation;
 mod server;
 mod session;
-mod standing;
 mod status;
 mod tried;
 mod trunk_slot;

@@ -207,7 +207,7 @@ impl Node {
         let trunk_server = TrunkServer::new(answer, head_timeout, drain.subscribe());
         let client = move |peer: SocketAddr| {
             let (rest, trunk_server) = (Arc::clone(&rest), trunk_server.clone());
-            door::Client { rest, trunk_server, peer: peer.ip() }
+            door::ClientHandler { rest, trunk_server, peer: peer.ip() }
         };
         let serving = tokio::spawn(server::serve(listener, guard, limits, client, drain, stop));
         tracing::info!(node = node.get(), %address, "the node answers HTTP");

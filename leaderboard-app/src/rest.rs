@@ -19,7 +19,7 @@ use tokio::sync::{Semaphore, watch};
 use tracing::{Instrument as _, debug, debug_span};
 
 use crate::edge::body::{Body, Request, Response};
-use crate::edge::connection::framing::Refusal;
+use crate::edge::connection::framing::FramingError;
 use crate::edge::headers::{
     CONSISTENCY, IDEMPOTENCY_REPLAYED, RAFT_INDEX, RAFT_LEADER, RAFT_NODE, RAFT_TERM, REQUEST_ID,
 };
@@ -171,7 +171,7 @@ impl Rest {
     }
 
     /// Refuses a request that can be parsed in more than one way.
-    pub(crate) fn refuse(&self, refusal: Refusal) -> Response {
+    pub(crate) fn refuse(&self, refusal: FramingError) -> Response {
         Problem::of_framing(refusal).render(self.api.raft.leader())
     }
 

@@ -22,6 +22,8 @@ pub(crate) enum Kind {
     Stream,
     /// Changes the replicated state, once for each `Idempotency-Key`.
     Write,
+    /// A write of a whole file, which takes long.
+    Upload,
     /// An operator's request about the nodes. It has no idempotency key, so it is not sent again.
     Order,
 }
@@ -58,7 +60,7 @@ routes! {
     DELETE_BOARD: DELETE "/v1/boards/{board}" Some(Admin), Write;
     LIST_SEASONS: GET "/v1/boards/{board}/seasons" Some(Read), Read;
     SUBMIT_SCORES: POST "/v1/boards/{board}/scores" Some(Submit), Write;
-    IMPORT: POST "/v1/boards/{board}/import" Some(Submit), Write;
+    IMPORT: POST "/v1/boards/{board}/import" Some(Submit), Upload;
     EXPORT: GET "/v1/boards/{board}/export" Some(Read), Stream;
     TOP: GET "/v1/boards/{board}/top" Some(Read), Read;
     RANKS: GET "/v1/boards/{board}/ranks" Some(Read), Read;
@@ -87,6 +89,41 @@ routes! {
     LIVEZ: GET "/livez" None, Read;
     READYZ: GET "/readyz" None, Read;
     OPENAPI: GET "/openapi.json" None, Read;
+}
+
+/// A path below `/lb/`, which the balancer answers itself. Nodes do not know it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum BalancerPath<'a> {
+    Status,
+    Cluster,
+    Metrics,
+    /// The state of the launcher, or with a rest such as `/kill/2` an order for it.
+    Launcher(&'a str),
+    Unknown,
+}
+
+impl<'a> BalancerPath<'a> {
+    /// `None` for a path that goes to a node.
+    pub(crate) fn find(path: &'a str) -> Option<Self> {
+        let below = path.strip_prefix("/lb/")?;
+        Some(match below.split_at(below.find('/').unwrap_or(below.len())) {
+            ("status", "") => Self::Status,
+            ("cluster", "") => Self::Cluster,
+            ("metrics", "") => Self::Metrics,
+            ("launcher", order) => Self::Launcher(order),
+            _ => Self::Unknown,
+        })
+    }
+
+    /// The scope that a key needs. A client that may change members may also kill them.
+    pub(crate) fn scope(self, method: &Method) -> Scope {
+        match self {
+            Self::Launcher(_) if !method.is_safe() => Admin,
+            Self::Status | Self::Cluster | Self::Metrics | Self::Launcher(_) | Self::Unknown => {
+                Read
+            }
+        }
+    }
 }
 
 /// A path and its methods.
@@ -214,6 +251,17 @@ mod tests {
     }
 
     #[test]
+    fn of_the_balancers_paths_only_orders_for_the_launcher_need_an_operator() {
+        let scope = |method, path| BalancerPath::find(path).map(|path| path.scope(&method));
+        assert_eq!(scope(Method::POST, "/lb/launcher/kill/2"), Some(Admin));
+        assert_eq!(scope(Method::GET, "/lb/launcher"), Some(Read));
+        assert_eq!(scope(Method::GET, "/lb"), None);
+        for path in ["/lb/", "/lb/launchers", "/lb/status/"] {
+            assert_eq!(BalancerPath::find(path), Some(BalancerPath::Unknown), "{path}");
+        }
+    }
+
+    #[test]
     fn only_what_nodes_recognise_or_what_changes_nothing_is_sent_again() {
         let kind = |method, path| find(path).kind(&method);
         assert_eq!(kind(Method::POST, "/add_vote"), Kind::Write);
@@ -233,8 +281,8 @@ mod tests {
                 .contains(&route.pattern);
             let least = match route.kind {
                 Kind::Read | Kind::Stream => None,
-                Kind::Write if submits => Some(Submit),
-                Kind::Write | Kind::Order => Some(Admin),
+                Kind::Write | Kind::Upload if submits => Some(Submit),
+                Kind::Write | Kind::Upload | Kind::Order => Some(Admin),
             };
             assert!(route.scope >= least, "{route:?}");
             assert!(

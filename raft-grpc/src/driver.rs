@@ -67,12 +67,12 @@ pub(crate) struct Driver {
     pub(crate) shutdown_grace: Duration,
     pub(crate) teller: Teller,
     pub(crate) founding: Founding,
-    pub(crate) state: State,
+    pub(crate) state: DriverState,
 }
 
 /// The driver's own state.
 #[derive(Debug, Default)]
-pub(crate) struct State {
+pub(crate) struct DriverState {
     output: Output,
     proposals: PendingProposals,
     reads: PendingReads,
@@ -97,7 +97,7 @@ pub(crate) struct State {
     naming_due: Moment,
 }
 
-impl State {
+impl DriverState {
     /// Creates the state of a node whose state machine reflects the log up to `applied`.
     pub(crate) fn starting_at(applied: LogIndex, segment_bytes: u64) -> Self {
         let default = Self::default();
@@ -358,7 +358,7 @@ impl Driver {
             return false;
         }
         let give_up_at = *self.state.give_up_at.get_or_insert(now.after(self.shutdown_grace));
-        let State { proposals, reads, .. } = &self.state;
+        let DriverState { proposals, reads, .. } = &self.state;
         let in_flight = !proposals.is_empty() || !reads.is_empty() || self.requests.in_flight() > 0;
         now >= give_up_at || (!in_flight && self.has_handed_over(now))
     }
@@ -388,7 +388,7 @@ impl Driver {
         }
         // Nothing receives completions any more, so the log's thread must not wait for the driver.
         drop(inbox);
-        let State { mut proposals, mut reads, .. } = state;
+        let DriverState { mut proposals, mut reads, .. } = state;
         proposals.fail_all(&Unknown::ShuttingDown);
         reads.fail_all();
         let closed = close_in_time(move || {

@@ -22,7 +22,7 @@ use crate::error::{ProposeError, ReadError};
 use crate::inbox::Read;
 use crate::inbox::pending::Applied;
 use crate::links::handshake::Identity;
-use crate::orders::{Done, Edit, OrderError, Orders, Wanted};
+use crate::orders::{Done, Edit, LeaderOrder, OrderError, Orders};
 use crate::requests::{Requests, to_leader};
 use crate::status::NodeStatus;
 use crate::telemetry::events::{Events, NodeEvent, Readers};
@@ -340,7 +340,7 @@ impl<S: StateMachine> RaftHandle<S> {
         to: Option<NodeId>,
         timeout: Duration,
     ) -> Result<NodeId, OrderError> {
-        match self.order(&Wanted::Transfer(to), timeout).await? {
+        match self.order(&LeaderOrder::Transfer(to), timeout).await? {
             Done::Leads(leader) => Ok(leader),
             // The leader answered another request than this one, so its answer is not to be
             // trusted.
@@ -349,10 +349,10 @@ impl<S: StateMachine> RaftHandle<S> {
     }
 
     async fn change(&self, edit: Edit, timeout: Duration) -> Result<(), OrderError> {
-        self.order(&Wanted::Change(edit), timeout).await.map(drop)
+        self.order(&LeaderOrder::Change(edit), timeout).await.map(drop)
     }
 
-    async fn order(&self, wanted: &Wanted, timeout: Duration) -> Result<Done, OrderError> {
+    async fn order(&self, wanted: &LeaderOrder, timeout: Duration) -> Result<Done, OrderError> {
         let Shared { requests, orders, identity, .. } = &*self.shared;
         to_leader(requests, orders, identity, wanted, deadline_in(timeout)).await
     }

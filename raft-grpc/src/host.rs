@@ -16,7 +16,7 @@ use crate::config::NodeConfig;
 use crate::error::StartError;
 use crate::handle::RaftHandle;
 use crate::links::network::{Network, listen};
-use crate::node::{Life, NodeTask, Recovered, check, configured_members, introduce};
+use crate::node::{NodeTask, Recovered, StopTokens, check, configured_members, introduce};
 
 /// How long a restarted group waits until its last run has released its files.
 const LAST_LIFE_MAX: Duration = Duration::from_secs(5);
@@ -63,7 +63,7 @@ pub struct Host {
     config: NodeConfig,
     network: Arc<Network>,
     disk: SharedDisk,
-    groups: Mutex<BTreeMap<GroupId, Life>>,
+    groups: Mutex<BTreeMap<GroupId, StopTokens>>,
     /// Asks the whole node to stop.
     draining: CancellationToken,
 }
@@ -140,7 +140,7 @@ impl Host {
     async fn bring_to_life<S: StateMachine>(
         &self,
         group: GroupId,
-        life: Life,
+        life: StopTokens,
         machine: S,
     ) -> Result<(RaftHandle<S>, NodeTask), StartError> {
         let disk = self.disk_of(group).await?;
@@ -171,12 +171,12 @@ impl Host {
     }
 
     /// Ensures that a group runs only once at a time.
-    fn enter(&self, group: GroupId) -> Result<Life, StartError> {
+    fn enter(&self, group: GroupId) -> Result<StopTokens, StartError> {
         let mut groups = self.groups();
         if groups.get(&group).is_some_and(|life| !life.stopped.is_cancelled()) {
             return Err(StartError::GroupRuns(group));
         }
-        let life = Life::default();
+        let life = StopTokens::default();
         groups.insert(group, life.clone());
         Ok(life)
     }
@@ -187,7 +187,7 @@ impl Host {
         let first = GroupId(0);
         // Locked until the end, so that group 0 cannot start meanwhile.
         let groups = self.groups();
-        let lives = |life: &Life| !life.stopped.is_cancelled();
+        let lives = |life: &StopTokens| !life.stopped.is_cancelled();
         if groups.values().any(lives) && !groups.get(&first).is_some_and(lives) {
             self.network.leave_group(first);
         }
@@ -207,7 +207,7 @@ impl Host {
         }
     }
 
-    fn groups(&self) -> MutexGuard<'_, BTreeMap<GroupId, Life>> {
+    fn groups(&self) -> MutexGuard<'_, BTreeMap<GroupId, StopTokens>> {
         self.groups.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -227,7 +227,7 @@ impl Host {
     /// the data directory.
     pub async fn shutdown(self) {
         self.draining.cancel();
-        let lives: Vec<Life> = self.groups().values().cloned().collect();
+        let lives: Vec<StopTokens> = self.groups().values().cloned().collect();
         lives.iter().for_each(|life| life.draining.cancel());
         for life in lives {
             life.stopped.cancelled().await;

@@ -19,7 +19,7 @@ use crate::clock::{Clock, wall_clock};
 use crate::config::NodeConfig;
 use crate::driver::apply::{Applier, ApplyQueue, Machine, check_log, restore};
 use crate::driver::snapshots::Snapshots;
-use crate::driver::{Driver, Founding, State, Teller};
+use crate::driver::{Driver, DriverState, Founding, Teller};
 use crate::error::ConfigError;
 use crate::error::{Fatal, StartError};
 use crate::groups::doors::Door;
@@ -99,7 +99,7 @@ async fn launch<S: StateMachine>(
     open: OpenLog,
 ) -> Result<(RaftHandle<S>, NodeTask), StartError> {
     let security = check(&mut config, bound.as_ref())?;
-    let recovered = Recovered::open(&config, GroupId(0), Life::default(), open, None).await?;
+    let recovered = Recovered::open(&config, GroupId(0), StopTokens::default(), open, None).await?;
     let (local_addr, listener) = listen(&config, bound)?;
     let stages = recovered.start_stages(&config, machine).await?;
 
@@ -116,7 +116,7 @@ async fn launch<S: StateMachine>(
 
 /// The two tokens that control the life of a group.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Life {
+pub(crate) struct StopTokens {
     /// Asks the group to stop.
     pub(crate) draining: CancellationToken,
     /// Cancelled when the group has stopped.
@@ -126,7 +126,7 @@ pub(crate) struct Life {
 /// A group whose log was read, and which does not run yet.
 pub(crate) struct Recovered {
     group: GroupId,
-    life: Life,
+    life: StopTokens,
     clock: Clock,
     senders: Senders,
     inbox: Inbox,
@@ -150,7 +150,7 @@ impl Recovered {
     pub(crate) async fn open(
         config: &NodeConfig,
         group: GroupId,
-        life: Life,
+        life: StopTokens,
         open: OpenLog,
         host: Option<DirectoryId>,
     ) -> Result<Self, StartError> {
@@ -225,7 +225,7 @@ impl Recovered {
         is_alone: bool,
     ) -> (RaftHandle<S>, NodeTask) {
         let Self { group, life, clock, senders, inbox, applied, wal, mut node, lost, .. } = self;
-        let Life { draining, stopped } = life;
+        let StopTokens { draining, stopped } = life;
         let Stages { machine, base, apply, snapshots, state_length_min } = stages;
         node.assume_snapshot_length(state_length_min);
         let orders = Orders::new(senders.orders.clone());
@@ -265,7 +265,7 @@ impl Recovered {
             shutdown_grace: config.shutdown_grace,
             teller: Teller::new(),
             founding: Founding::new(config.founding_patience),
-            state: State::starting_at(base, config.segment_bytes),
+            state: DriverState::starting_at(base, config.segment_bytes),
         };
         let ending = Ending {
             group,

@@ -39,14 +39,14 @@ const LAG_MAX: u64 = 1000;
 
 /// A request that only the leader can carry out.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Wanted {
+pub(crate) enum LeaderOrder {
     Change(Edit),
     /// The new leader, or `None` for the voter that has most of the log.
     Transfer(Option<NodeId>),
 }
 
 /// For log lines: omits the address and the note, which come from other nodes.
-impl fmt::Display for Wanted {
+impl fmt::Display for LeaderOrder {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Change(Edit::AddLearner { id, .. }) => write!(f, "add {id}"),
@@ -263,18 +263,18 @@ impl Orders {
     /// Carries out a request on this node, which should be the leader.
     pub(crate) async fn carry_out(
         &self,
-        wanted: &Wanted,
+        wanted: &LeaderOrder,
         deadline: Instant,
     ) -> Result<Done, OrderError> {
         let _room = self.room.try_acquire().map_err(|_| OrderError::Busy)?;
-        if let Wanted::Change(Edit::AddLearner { address, note, .. }) = wanted
+        if let LeaderOrder::Change(Edit::AddLearner { address, note, .. }) = wanted
             && !is_sound(address, note)
         {
             return Err(OrderError::BadAddress(address.chars().take(100).collect()));
         }
         match wanted {
-            Wanted::Change(edit) => self.change(edit, deadline).await.map(|()| Done::Members),
-            Wanted::Transfer(to) => self.transfer(*to, deadline).await.map(Done::Leads),
+            LeaderOrder::Change(edit) => self.change(edit, deadline).await.map(|()| Done::Members),
+            LeaderOrder::Transfer(to) => self.transfer(*to, deadline).await.map(Done::Leads),
         }
     }
 
@@ -430,7 +430,8 @@ mod tests {
         };
         let position = LogPosition::new(raft_core::Term(1), LogIndex(9));
         let (mut changes, mut transfer) = (PendingChanges::default(), PendingTransfer::default());
-        let begun = [Wanted::Change(Edit::Remove(id(2))), Wanted::Transfer(None)].map(carry_out);
+        let begun =
+            [LeaderOrder::Change(Edit::Remove(id(2))), LeaderOrder::Transfer(None)].map(carry_out);
         for _ in &begun {
             match inbox.recv().await.unwrap() {
                 Order::Change(_, answer) => changes.register(position, answer),
@@ -438,7 +439,7 @@ mod tests {
                 Order::Snapshot(_) | Order::Forget(_) => panic!("nobody asked for it"),
             }
         }
-        let waiting = carry_out(Wanted::Change(Edit::Remove(id(3))));
+        let waiting = carry_out(LeaderOrder::Change(Edit::Remove(id(3))));
         while inbox.is_empty() {
             tokio::task::yield_now().await;
         }
@@ -479,7 +480,7 @@ mod tests {
         for (address, note) in [("no port", note), ("there:1", "two\nlines".to_owned())] {
             let address = address.to_owned();
             let add = Edit::AddLearner { id: id(4), address: address.clone(), note };
-            let end = orders.carry_out(&Wanted::Change(add), deadline).await;
+            let end = orders.carry_out(&LeaderOrder::Change(add), deadline).await;
             assert_eq!(end, Err(OrderError::BadAddress(address)));
         }
         assert!(inbox.try_recv().is_err());

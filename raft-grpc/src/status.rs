@@ -11,7 +11,7 @@ use crate::links::handshake::Identity;
 use crate::links::peer::Links;
 use crate::links::peer::PeerLink;
 use crate::telemetry::events::{Chronicle, Readers, chronicle};
-use crate::telemetry::meters::{Standing, forgetful_peers};
+use crate::telemetry::meters::{StatusGauges, forgetful_peers};
 
 /// The last published status of a node and its links. It is published at once when the role, the
 /// term or the leader changes, and otherwise at most ten milliseconds late.
@@ -97,7 +97,7 @@ pub(crate) struct Publisher {
     status: watch::Sender<NodeStatus>,
     leadership: watch::Sender<Leadership>,
     chronicle: Chronicle,
-    standing: Standing,
+    standing: StatusGauges,
     is_urgent: bool,
     last: Moment,
     due: Option<Moment>,
@@ -131,7 +131,7 @@ impl Publisher {
             status,
             leadership,
             chronicle,
-            standing: Standing::new(label),
+            standing: StatusGauges::new(label),
             is_urgent: false,
             last: Moment::default(),
             due: None,

@@ -43,7 +43,7 @@ impl RetryBudgets {
 #[derive(Debug)]
 pub(super) struct RetryBudget {
     percent: u32,
-    window: Mutex<Window>,
+    window: Mutex<SlidingWindow>,
     denied: AtomicU64,
 }
 
@@ -61,15 +61,15 @@ pub(super) struct BudgetNow {
 }
 
 #[derive(Debug)]
-struct Window {
+struct SlidingWindow {
     /// When the newest step began.
     begun: Instant,
     newest: usize,
-    steps: [Step; STEPS],
+    steps: [Bucket; STEPS],
 }
 
 #[derive(Clone, Copy, Debug, Default)]
-struct Step {
+struct Bucket {
     requests: u64,
     retries: u64,
 }
@@ -77,7 +77,7 @@ struct Step {
 impl RetryBudget {
     /// Allows retries up to this percentage of the requests.
     fn new(percent: u32, now: Instant) -> Self {
-        let window = Window { begun: now, newest: 0, steps: [Step::default(); STEPS] };
+        let window = SlidingWindow { begun: now, newest: 0, steps: [Bucket::default(); STEPS] };
         Self { percent, window: Mutex::new(window), denied: AtomicU64::new(0) }
     }
 
@@ -111,19 +111,19 @@ impl RetryBudget {
         (requests * u64::from(self.percent) / 100).max(RETRIES_MIN)
     }
 
-    fn window(&self) -> MutexGuard<'_, Window> {
+    fn window(&self) -> MutexGuard<'_, SlidingWindow> {
         // Only counters change under the lock, so nothing can be left half done.
         self.window.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Window {
+impl SlidingWindow {
     /// The current step, after clearing those that have left the window.
-    fn step(&mut self, now: Instant) -> &mut Step {
+    fn step(&mut self, now: Instant) -> &mut Bucket {
         let passed = now.saturating_duration_since(self.begun).as_secs();
         for _ in 0..passed.min(STEPS as u64) {
             self.newest = (self.newest + 1) % STEPS;
-            self.steps[self.newest] = Step::default();
+            self.steps[self.newest] = Bucket::default();
         }
         self.begun += Duration::from_secs(passed);
         &mut self.steps[self.newest]

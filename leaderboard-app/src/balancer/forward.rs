@@ -119,42 +119,42 @@ impl Forwarder {
 
     async fn try_until_answered(&self, request: &ClientRequest) -> Response<ReplyBody> {
         let no_key_helps = request.is_write() && !request.may_be_sent_twice();
-        let mut history = History { no_key_helps, ..History::default() };
+        let mut tries = Tries { no_key_helps, ..Tries::default() };
         let mut round = self.nodes.round_from(self.preferred(request));
         loop {
             let Some(node) = round.next() else {
-                if !history.another_round_may_help() {
-                    return history.last_word();
+                if !tries.another_round_may_help() {
+                    return tries.last_word();
                 }
-                sleep(history.pause().min(request.time_left())).await;
+                sleep(tries.pause().min(request.time_left())).await;
                 round = self.nodes.round_from(None);
                 continue;
             };
             let left = request.time_left();
             if left < TRY_MIN {
-                history.deadline_passed = true;
-                return history.last_word();
+                tries.deadline_passed = true;
+                return tries.last_word();
             }
             let budget = self.budgets.of(request.is_write());
-            if std::mem::take(&mut history.next_counts) && !budget.take_retry(Instant::now()) {
-                history.budget_is_spent = true;
-                return history.last_word();
+            if std::mem::take(&mut tries.next_counts) && !budget.take_retry(Instant::now()) {
+                tries.budget_is_spent = true;
+                return tries.last_word();
             }
-            history.tries += 1;
+            tries.count += 1;
             // A request that cannot be sent again gets all the remaining time, and so does a whole
             // file: another node would have to begin again.
             let has_all = no_key_helps || request.brings_file();
             let limit = if has_all { left } else { left.min(self.try_timeout) };
-            let tried = self.try_node(&node, request, limit, &mut history.late).await;
+            let tried = self.try_node(&node, request, limit, &mut tries.late).await;
             if matches!(&tried, Tried::Answered(answer) if !answer.status().is_server_error()) {
                 // This node could answer in time, so the late ones have a problem.
-                history.late.drain(..).for_each(|late| late.was_slower_than(&node));
+                tries.late.drain(..).for_each(|late| late.was_slower_than(&node));
             }
-            if let Some(answer) = self.learn(tried, &mut history, request) {
+            if let Some(answer) = self.learn(tried, &mut tries, request) {
                 return answer;
             }
-            if history.may_be_applied && !request.may_be_sent_twice() {
-                return history.last_word();
+            if tries.may_be_applied && !request.may_be_sent_twice() {
+                return tries.last_word();
             }
         }
     }
@@ -172,32 +172,32 @@ impl Forwarder {
     fn learn(
         &self,
         tried: Tried,
-        history: &mut History,
+        tries: &mut Tries,
         request: &ClientRequest,
     ) -> Option<Response<ReplyBody>> {
-        history.next_counts = tried.may_have_cost_work();
+        tries.next_counts = tried.may_have_cost_work();
         let reason = match tried {
             // An earlier try may have been applied, and this answer leaves that open.
             Tried::Answered(answer)
-                if history.may_be_applied && !speaks_for_all_tries(answer.status()) =>
+                if tries.may_be_applied && !speaks_for_all_tries(answer.status()) =>
             {
-                return Some(std::mem::take(history).last_word());
+                return Some(std::mem::take(tries).last_word());
             }
             Tried::Answered(answer) => return Some(answer),
             Tried::Refused(refused) => {
-                history.may_be_applied |=
+                tries.may_be_applied |=
                     request.is_write() && refused.outcome != Outcome::NotApplied;
-                history.hope_this_round |= refused.is_passing();
-                history.last_refusal = Some(refused);
+                tries.hope_this_round |= refused.is_passing();
+                tries.last_refusal = Some(refused);
                 &self.retries.refused
             }
             Tried::Unreachable(error) => {
-                history.last_error = Some(error);
+                tries.last_error = Some(error);
                 &self.retries.unreachable
             }
             Tried::Broken(error) => {
-                history.may_be_applied |= request.is_write();
-                history.last_error = Some(error);
+                tries.may_be_applied |= request.is_write();
+                tries.last_error = Some(error);
                 &self.retries.broken
             }
         };
@@ -295,9 +295,9 @@ async fn send_with_others(
 
 /// The results of all tries of one request so far.
 #[derive(Default)]
-struct History {
+struct Tries {
     rounds: u32,
-    tries: u32,
+    count: u32,
     /// A node has refused in this round for a temporary reason.
     hope_this_round: bool,
     /// Nodes that had enough time and did not answer.
@@ -314,7 +314,7 @@ struct History {
     last_error: Option<String>,
 }
 
-impl History {
+impl Tries {
     /// Ends a round.
     fn another_round_may_help(&mut self) -> bool {
         self.rounds += 1;
@@ -340,7 +340,7 @@ impl History {
             true => "; not retried, because too many requests have failed recently",
             false => "",
         };
-        let detail = format!("no node has answered in {} tries: {error}{more}", self.tries);
+        let detail = format!("no node has answered in {} tries: {error}{more}", self.count);
         let code = match self.deadline_passed {
             true => Code::DeadlinePassed,
             false => Code::NoNodeReachable,

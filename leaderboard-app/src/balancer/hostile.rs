@@ -63,6 +63,6 @@ fn judge(request: &ClientRequest) {
     assert_eq!(request.may_be_sent_twice(), !once, "a write without a key: {request:?}");
     if let Some(key) = &request.given_key {
         let sent = request.headers.get(IDEMPOTENCY_KEY);
-        assert!(kind == Kind::Write && sent == Some(key), "{request:?}");
+        assert!(matches!(kind, Kind::Write | Kind::Upload) && sent == Some(key), "{request:?}");
     }
 }

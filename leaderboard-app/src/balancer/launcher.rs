@@ -23,28 +23,21 @@ use super::problem::{Code, Problem};
 use super::status::json;
 use crate::edge::protection;
 
-/// `GET` returns the launcher's state; `POST` below it runs a command: `/lb/launcher/kill/2`.
-pub(super) const PATH: &str = "/lb/launcher";
-
 /// Time limit for the launcher's answer.
 const PATIENCE: Duration = Duration::from_secs(2);
 
 /// Maximum bytes of its answer.
 const ANSWER_BYTES_MAX: u64 = 256 << 10;
 
-pub(super) fn is_below(path: &str) -> bool {
-    path.strip_prefix(PATH).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
-}
-
 /// Forwards a command to the launcher, and returns its answer.
 pub(super) async fn answer<B>(
     socket: &Path,
+    words: &str,
     request: &Request<B>,
     peer: IpAddr,
     is_open: bool,
 ) -> Response<Bytes> {
     let (method, headers) = (request.method(), request.headers());
-    let words = request.uri().path().strip_prefix(PATH).unwrap_or_default();
     let unknown = |detail| Problem::new(Code::UnknownPath, detail);
     let refused = if !peer.to_canonical().is_loopback() {
         Some(unknown("the launcher accepts requests only from its own machine"))

@@ -102,7 +102,7 @@ impl Members {
     /// why others cannot be used.
     async fn add(
         &self,
-        told: &Told,
+        told: &MemberReports,
         all: &[Arc<Node>],
         used: &mut Vec<Arc<Node>>,
         left: &mut Vec<Arc<Node>>,
@@ -142,7 +142,7 @@ impl Members {
     }
 
     /// Asks all nodes that answer who the members are.
-    async fn ask(&self, all: &[Arc<Node>]) -> Told {
+    async fn ask(&self, all: &[Arc<Node>]) -> MemberReports {
         let (mut answers, mut asked) = (JoinSet::new(), 0);
         for node in all.iter().filter(|node| node.is_healthy()) {
             asked += 1;
@@ -155,7 +155,10 @@ impl Members {
         }
         let answers = answers.join_all().await;
         let read = |answer| serde_json::from_value(answer).ok();
-        Told { asked, descriptions: answers.into_iter().flatten().filter_map(read).collect() }
+        MemberReports {
+            asked,
+            descriptions: answers.into_iter().flatten().filter_map(read).collect(),
+        }
     }
 
     /// Whether this is the address of the balancer itself, which would forward requests to itself.
@@ -238,13 +241,13 @@ impl MemberAddresses {
 
 /// The descriptions of the members by the nodes that answer.
 #[derive(Debug)]
-struct Told {
+struct MemberReports {
     /// The number of nodes that answer probes. Some may not have described the cluster.
     asked: usize,
     descriptions: Vec<Description>,
 }
 
-impl Told {
+impl MemberReports {
     fn is_majority(&self, count: usize) -> bool {
         2 * count > self.asked
     }
@@ -308,9 +311,9 @@ mod tests {
 
     use super::*;
 
-    fn told(asked: usize, descriptions: Vec<Value>) -> Told {
+    fn told(asked: usize, descriptions: Vec<Value>) -> MemberReports {
         let read = |it| serde_json::from_value(it).unwrap();
-        Told { asked, descriptions: descriptions.into_iter().map(read).collect() }
+        MemberReports { asked, descriptions: descriptions.into_iter().map(read).collect() }
     }
 
     fn says(id: u64, http: &str, connected: bool) -> Value {

@@ -64,7 +64,7 @@ pub(super) struct ClientRequest {
 impl ClientRequest {
     /// Whether the request may change something, so that sending it twice needs an idempotency key.
     pub(super) fn is_write(&self) -> bool {
-        matches!(self.kind, Kind::Write | Kind::Order)
+        matches!(self.kind, Kind::Write | Kind::Upload | Kind::Order)
     }
 
     /// Whether the leader answers the request with less work than other nodes.
@@ -89,14 +89,14 @@ impl ClientRequest {
 
     /// Whether the request imports a file, which takes longer than other writes.
     pub(super) fn brings_file(&self) -> bool {
-        self.is_write() && self.target.path().ends_with("/import")
+        self.kind == Kind::Upload
     }
 
     /// Whether sending it twice is harmless.
     pub(super) fn may_be_sent_twice(&self) -> bool {
         match self.kind {
             Kind::Read | Kind::Stream => true,
-            Kind::Write => self.headers.contains_key(IDEMPOTENCY_KEY),
+            Kind::Write | Kind::Upload => self.headers.contains_key(IDEMPOTENCY_KEY),
             Kind::Order => false,
         }
     }
@@ -142,7 +142,8 @@ where
     }
     origin.tell(&mut headers, host);
     let kind = routes::find(target.path()).kind(&parts.method);
-    let given_key = match kind == Kind::Write && !headers.contains_key(IDEMPOTENCY_KEY) {
+    let needs_key = matches!(kind, Kind::Write | Kind::Upload);
+    let given_key = match needs_key && !headers.contains_key(IDEMPOTENCY_KEY) {
         true => Some(keys.next()),
         false => None,
     };

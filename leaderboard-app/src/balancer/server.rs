@@ -24,15 +24,15 @@ use super::origin::Origin;
 use super::problem::{self, Problem};
 use super::reply::ReplyBody;
 use super::request::{self, Bodies, Keys};
-use super::status::{PREFIX, Status};
+use super::status::Status;
 use crate::edge::connection::exchange::Watched;
-use crate::edge::connection::framing::Refusal;
+use crate::edge::connection::framing::FramingError;
 use crate::edge::connector::Connector;
 use crate::edge::headers::REQUEST_ID;
-use crate::edge::protection::{Authorities, Guard, Scope, preflight_answer};
+use crate::edge::protection::{Authorities, Guard, preflight_answer};
 use crate::edge::request_id;
 use crate::edge::server::{self, Handler, Limits};
-use crate::routes;
+use crate::routes::{self, BalancerPath};
 
 /// The number of headers that the balancer adds to a write.
 const ADDED_HEADERS: usize = 7;
@@ -91,13 +91,13 @@ pub(super) async fn serve(
         stopping: stop.subscribe(),
         config,
     });
-    let client = move |client| Client::new(&shared, client);
+    let client = move |client| ClientHandler::new(&shared, client);
     server::serve(listener, guard, limits, client, stop, shutdown).await;
 }
 
 /// Answers one client.
 #[derive(Clone)]
-struct Client(Arc<Connected>);
+struct ClientHandler(Arc<Connected>);
 
 /// Counts a client as connected until dropped.
 struct Connected {
@@ -105,7 +105,7 @@ struct Connected {
     origin: Origin,
 }
 
-impl Client {
+impl ClientHandler {
     fn new(shared: &Arc<Shared>, client: SocketAddr) -> Self {
         shared.status.counters().connections.fetch_add(1, Ordering::Relaxed);
         let origin = Origin::new(client, shared.guard.scheme(), shared.guard.proxies());
@@ -119,14 +119,14 @@ impl Drop for Connected {
     }
 }
 
-impl Handler for Client {
+impl Handler for ClientHandler {
     const IS_BALANCER: bool = true;
     type Body = ReplyBody;
 
     async fn answer(
         &self,
         mut request: Request<Watched<Incoming>>,
-        refusal: Option<Refusal>,
+        refusal: Option<FramingError>,
     ) -> Response<ReplyBody> {
         let Connected { shared, origin } = &*self.0;
         request.headers_mut().reserve(ADDED_HEADERS);
@@ -149,7 +149,7 @@ async fn answer(
     shared: &Shared,
     request: Request<Watched<Incoming>>,
     origin: &Origin,
-    refusal: Option<Refusal>,
+    refusal: Option<FramingError>,
 ) -> Response<ReplyBody> {
     let counters = shared.status.counters();
     let path = request.uri().path();
@@ -159,27 +159,26 @@ async fn answer(
             .response()
             .map(ReplyBody::from);
     }
+    let own = BalancerPath::find(path);
     // Nodes check access too, but those that listen only on this machine may have no keys.
-    let scope = match path.starts_with(PREFIX) {
-        // A client that may change members may also kill them.
-        true if launcher::is_below(path) && !request.method().is_safe() => Some(Scope::Admin),
-        true => Some(Scope::Read),
-        false => routes::find(path).scope(request.method()),
+    let scope = match own {
+        Some(own) => Some(own.scope(request.method())),
+        None => routes::find(path).scope(request.method()),
     };
     if let Err(denied) = shared.guard.admit(origin.peer.ip(), request.headers(), scope) {
         return problem::denied(denied).map(ReplyBody::from);
     }
     // Rare futures are boxed, because each request would have to move their bytes.
     if let Some(socket) = &shared.config.launcher
-        && launcher::is_below(path)
+        && let Some(BalancerPath::Launcher(order)) = own
     {
         let is_open = !shared.guard.has_keys();
-        return Box::pin(launcher::answer(socket, &request, origin.peer.ip(), is_open))
+        return Box::pin(launcher::answer(socket, order, &request, origin.peer.ip(), is_open))
             .await
             .map(ReplyBody::from);
     }
-    if path.starts_with(PREFIX) {
-        let answer = shared.status.answer(&request, &shared.forwarder);
+    if let Some(own) = own {
+        let answer = shared.status.answer(own, &request, &shared.forwarder);
         return Box::pin(answer).await.map(ReplyBody::from);
     }
     counters.requests.fetch_add(1, Ordering::Relaxed);

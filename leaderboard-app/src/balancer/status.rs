@@ -17,15 +17,13 @@ use super::budget::{BudgetNow, WINDOW};
 use super::client::{NodeClient, describe};
 use super::config::BalancerConfig;
 use super::counters::Counters;
+use super::ejection::Availability;
 use super::forward::Forwarder;
 use super::meters;
 use super::problem::{Code, Problem};
-use super::standing::Availability;
 use crate::edge::address::NodeAddress;
 use crate::edge::recorder;
-
-/// The balancer answers everything below this path; everything else goes to a node.
-pub(super) const PREFIX: &str = "/lb/";
+use crate::routes::{self, BalancerPath};
 
 /// Maximum bytes of a node's description of itself.
 const DESCRIPTION_BYTES_MAX: usize = 256 << 10;
@@ -33,7 +31,7 @@ const DESCRIPTION_BYTES_MAX: usize = 256 << 10;
 /// How long an overview is reused, so that more open pages do not mean more load for the nodes.
 const OVERVIEW_AGE_MAX: Duration = Duration::from_millis(200);
 
-/// Answers requests below [`PREFIX`].
+/// Answers requests below `/lb/`.
 #[derive(Debug)]
 pub(super) struct Status {
     counters: Counters,
@@ -73,7 +71,7 @@ struct BalancerStatus {
     in_flight: usize,
     requests: u64,
     retries: RetryCounts,
-    /// Whether a launcher accepts commands below [`super::launcher::PATH`].
+    /// Whether a launcher accepts commands below `/lb/launcher`.
     #[serde(skip_serializing_if = "is_false")]
     launcher: bool,
     retry_budget: RetryBudgetStatus,
@@ -142,30 +140,30 @@ impl Status {
         &self.counters
     }
 
-    /// The answer to a request below [`PREFIX`].
+    /// The answer to a request below `/lb/`.
     pub(super) async fn answer<B>(
         &self,
+        own: BalancerPath<'_>,
         request: &Request<B>,
         forwarder: &Forwarder,
     ) -> Response<Bytes> {
         let (method, path) = (request.method(), request.uri().path());
-        let known = matches!(path, "/lb/status" | "/lb/cluster" | "/lb/metrics");
-        if known && method != Method::GET && method != Method::HEAD {
-            return Problem::method("GET, HEAD", format!("{path} can only be read")).response();
-        }
-        match path {
-            "/lb/status" => json(self.status(forwarder)),
-            "/lb/cluster" => {
-                json(self.overview(forwarder, request.headers().get(AUTHORIZATION)).await)
-            }
-            "/lb/metrics" => document(
-                recorder::MEDIA_TYPE,
-                meters::render(&self.counters, forwarder, self.slow_start),
-            ),
-            _ => {
+        match own {
+            BalancerPath::Launcher(_) | BalancerPath::Unknown => {
                 let detail = "below /lb/ there are /lb/status, /lb/cluster and /lb/metrics";
                 Problem::new(Code::UnknownPath, detail).response()
             }
+            _ if method != Method::GET && method != Method::HEAD => {
+                Problem::method("GET, HEAD", format!("{path} can only be read")).response()
+            }
+            BalancerPath::Status => json(self.status(forwarder)),
+            BalancerPath::Cluster => {
+                json(self.overview(forwarder, request.headers().get(AUTHORIZATION)).await)
+            }
+            BalancerPath::Metrics => document(
+                recorder::MEDIA_TYPE,
+                meters::render(&self.counters, forwarder, self.slow_start),
+            ),
         }
     }
 
@@ -176,14 +174,14 @@ impl Status {
             NodeStatus {
                 address: node.address().to_string(),
                 healthy: now.is_healthy(),
-                place: now.standing.place,
+                place: now.health.place,
                 share: now.share,
                 since_ms: milliseconds(now.since),
-                ejections: now.standing.ejections,
+                ejections: now.health.ejections,
                 in_flight: now.in_flight,
                 tries: now.tries,
                 failures: now.failures,
-                last_error: now.standing.last_error,
+                last_error: now.health.last_error,
             }
         });
         let document = StatusDocument { nodes: nodes.collect(), balancer: self.own(forwarder) };
@@ -259,8 +257,10 @@ pub(super) async fn describe_itself(
     limit: Duration,
 ) -> Result<Value, String> {
     let asking = async {
-        let answer =
-            client.get(node, "/v1/cluster", key).await.map_err(|error| describe(&error))?;
+        let answer = client
+            .get(node, routes::CLUSTER.pattern, key)
+            .await
+            .map_err(|error| describe(&error))?;
         if answer.status() != StatusCode::OK {
             return Err(format!("/v1/cluster was answered with {}", answer.status()));
         }

@@ -41,7 +41,7 @@ pub(super) struct Refused {
 
 /// The fields of a node's problem document that decide what to do next.
 #[derive(Deserialize)]
-struct Verdict {
+struct RetryAdvice {
     code: String,
     outcome: Outcome,
     retry: Retry,
@@ -119,12 +119,12 @@ where
         Ok(body) => body.to_bytes(),
         Err(error) => return Tried::Broken(format!("an answer broke off: {error}")),
     };
-    let verdict = serde_json::from_slice::<Verdict>(&body).ok();
+    let verdict = serde_json::from_slice::<RetryAdvice>(&body).ok();
     // The answer to HEAD has no body that says more.
     let verdict = verdict.or_else(|| {
         let is_refusal = request.method == Method::HEAD && head.status.is_server_error();
         let (outcome, retry) = (Outcome::NotApplied, Retry::Safe);
-        is_refusal.then(|| Verdict { code: "overloaded".to_owned(), outcome, retry })
+        is_refusal.then(|| RetryAdvice { code: "overloaded".to_owned(), outcome, retry })
     });
     if verdict.as_ref().is_some_and(|verdict| verdict.code == "tls_required") {
         // This is not the client's fault, and the node has not read the request.
@@ -138,7 +138,7 @@ where
         Retry::Never => false,
     };
     match verdict {
-        Some(Verdict { code, outcome, retry }) if repairable(retry) => {
+        Some(RetryAdvice { code, outcome, retry }) if repairable(retry) => {
             Tried::Refused(Refused { response, outcome, code })
         }
         _ => Tried::Answered(response),

@@ -24,11 +24,11 @@ const PAUSE_WITHOUT_TRUNKS: Duration = Duration::from_secs(30);
 #[derive(Debug)]
 pub(super) struct TrunkSlot {
     connector: Connector,
-    state: Arc<Mutex<State>>,
+    state: Arc<Mutex<TrunkState>>,
 }
 
 #[derive(Debug)]
-enum State {
+enum TrunkState {
     Closed { until: Option<Instant> },
     Opening,
     Open(Arc<Trunk>),
@@ -36,7 +36,7 @@ enum State {
 
 impl TrunkSlot {
     pub(super) fn new(connector: Connector) -> Self {
-        Self { connector, state: Arc::new(Mutex::new(State::Closed { until: None })) }
+        Self { connector, state: Arc::new(Mutex::new(TrunkState::Closed { until: None })) }
     }
 
     /// The trunk to the node at `address`, if it is open. Otherwise begins to open one with this
@@ -48,14 +48,14 @@ impl TrunkSlot {
     ) -> Option<Arc<Trunk>> {
         let mut state = lock(&self.state);
         match &*state {
-            State::Open(trunk) if !trunk.is_closed() => return Some(Arc::clone(trunk)),
-            State::Opening => return None,
-            State::Closed { until } if until.is_some_and(|until| Instant::now() < until) => {
+            TrunkState::Open(trunk) if !trunk.is_closed() => return Some(Arc::clone(trunk)),
+            TrunkState::Opening => return None,
+            TrunkState::Closed { until } if until.is_some_and(|until| Instant::now() < until) => {
                 return None;
             }
-            State::Open(_) | State::Closed { .. } => {}
+            TrunkState::Open(_) | TrunkState::Closed { .. } => {}
         }
-        *state = State::Opening;
+        *state = TrunkState::Opening;
         drop(state);
         let (connector, address) = (self.connector.clone(), address.clone());
         tokio::spawn(open(Arc::clone(&self.state), connector, address, key.cloned()));
@@ -66,14 +66,14 @@ impl TrunkSlot {
     /// progress keep it until they time out.
     pub(super) fn give_up(&self) {
         let mut state = lock(&self.state);
-        if matches!(*state, State::Open(_)) {
-            *state = State::Closed { until: None };
+        if matches!(*state, TrunkState::Open(_)) {
+            *state = TrunkState::Closed { until: None };
         }
     }
 }
 
 async fn open(
-    state: Arc<Mutex<State>>,
+    state: Arc<Mutex<TrunkState>>,
     connector: Connector,
     address: NodeAddress,
     key: Option<HeaderValue>,
@@ -82,15 +82,15 @@ async fn open(
     let next = match opened {
         Ok(Ok(Some(trunk))) => {
             debug!(target: "leaderboard_app::balancer::line", node = %address, "a trunk is open");
-            State::Open(Arc::new(trunk))
+            TrunkState::Open(Arc::new(trunk))
         }
-        Ok(Ok(None)) => State::Closed { until: Some(Instant::now() + PAUSE_WITHOUT_TRUNKS) },
-        Ok(Err(_)) | Err(_) => State::Closed { until: Some(Instant::now() + PAUSE) },
+        Ok(Ok(None)) => TrunkState::Closed { until: Some(Instant::now() + PAUSE_WITHOUT_TRUNKS) },
+        Ok(Err(_)) | Err(_) => TrunkState::Closed { until: Some(Instant::now() + PAUSE) },
     };
     *lock(&state) = next;
 }
 
-fn lock(state: &Mutex<State>) -> MutexGuard<'_, State> {
+fn lock(state: &Mutex<TrunkState>) -> MutexGuard<'_, TrunkState> {
     // A state is always replaced as a whole.
     state.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -16,7 +16,7 @@ use tokio::time::{MissedTickBehavior, interval, sleep};
 use super::commands::{Command, read_commands};
 use super::desk::{self, Wish};
 use super::load::Load;
-use super::observer::{News, Observer, Questioner, View};
+use super::observer::{NodeView, Observation, Observer, Questioner};
 use super::plan::{Member, Plan, shown};
 use super::process::{Process, describe_end, has_refused, last_line};
 use super::screen::{NodeRow, Screen};
@@ -101,7 +101,7 @@ struct Launcher<'a> {
     lives: JoinSet<(Member, io::Result<ExitStatus>)>,
     questioner: Questioner,
     /// Status requests that are under way, at most one for each node.
-    questions: JoinSet<(u16, u32, Option<View>)>,
+    questions: JoinSet<(u16, u32, Option<NodeView>)>,
     asked: BTreeSet<u16>,
     observer: Observer,
     /// Nodes that ended on their own, not by a signal.
@@ -226,7 +226,7 @@ impl<'a> Launcher<'a> {
         }
     }
 
-    fn answered(&mut self, node: u16, pid: u32, view: Option<View>) {
+    fn answered(&mut self, node: u16, pid: u32, view: Option<NodeView>) {
         self.asked.remove(&node);
         // The answer of a process that has ended since is out of date.
         if self.running.get(&Member::Node(node)).is_none_or(|process| process.pid != pid) {
@@ -234,12 +234,12 @@ impl<'a> Launcher<'a> {
         }
         for news in self.observer.observe(node, view, Instant::now()) {
             match news {
-                News::Elected { node, term, gap } => self.screen.elected(node, term, gap),
-                News::CaughtUp { node, applied, took } => {
+                Observation::Elected { node, term, gap } => self.screen.elected(node, term, gap),
+                Observation::CaughtUp { node, applied, took } => {
                     self.screen.caught_up(node, applied, took);
                 }
-                News::LeftOut { node } if self.is_cut(node) => {}
-                News::LeftOut { node } => {
+                Observation::LeftOut { node } if self.is_cut(node) => {}
+                Observation::LeftOut { node } => {
                     self.screen.left_out(node);
                     let member = Member::Node(node);
                     let log_start =

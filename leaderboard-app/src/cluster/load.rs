@@ -156,7 +156,7 @@ struct Work {
 /// The relevant fields of a refusal.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
-struct Refusal {
+struct ProblemDocument {
     title: String,
     retry: String,
 }
@@ -164,11 +164,11 @@ struct Refusal {
 /// The relevant fields of the board.
 #[derive(Debug, Deserialize)]
 struct Board {
-    players: Vec<Row>,
+    players: Vec<PlayerScore>,
 }
 
 #[derive(Debug, Deserialize)]
-struct Row {
+struct PlayerScore {
     player: String,
     score: i64,
 }
@@ -226,7 +226,7 @@ async fn check(work: &Work) {
         };
         if let Some(board) = board {
             let mut scores = vec![0; PLAYERS];
-            for Row { player, score } in board.players {
+            for PlayerScore { player, score } in board.players {
                 if let Ok(at) = names.binary_search(&player) {
                     scores[at] = score;
                 }
@@ -267,7 +267,8 @@ impl Work {
             match self.ask(&method, path, body, Some(&key)).await {
                 Some((status, _)) if status.is_success() => return true,
                 Some((_, body)) => {
-                    let refusal: Refusal = serde_json::from_slice(&body).unwrap_or_default();
+                    let refusal: ProblemDocument =
+                        serde_json::from_slice(&body).unwrap_or_default();
                     if refusal.retry == "never" {
                         *self.problem() = Some(refusal.title);
                         self.tally().pause(Instant::now());

@@ -24,7 +24,7 @@ const ANSWER_BYTES_MAX: usize = 256 << 10;
 
 /// The relevant fields of `GET /v1/cluster`.
 #[derive(Clone, Debug, Deserialize, PartialEq, Eq)]
-pub(crate) struct View {
+pub(crate) struct NodeView {
     pub(crate) role: String,
     pub(crate) leader: Option<u64>,
     pub(crate) term: u64,
@@ -32,7 +32,7 @@ pub(crate) struct View {
     pub(crate) applied_index: u64,
 }
 
-impl View {
+impl NodeView {
     fn leads(&self) -> bool {
         self.role.eq_ignore_ascii_case("leader")
     }
@@ -53,7 +53,7 @@ impl Questioner {
     }
 
     /// A node's view of the cluster, or `None` if it does not answer.
-    pub(crate) async fn ask(&self, node: SocketAddr) -> Option<View> {
+    pub(crate) async fn ask(&self, node: SocketAddr) -> Option<NodeView> {
         let mut request = Request::get(format!("http://{node}/v1/cluster"));
         if let Some(authorization) = &self.authorization {
             request = request.header(AUTHORIZATION, authorization);
@@ -70,7 +70,7 @@ impl Questioner {
 
 /// An event to report once.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum News {
+pub(crate) enum Observation {
     /// A node leads in a newer term than any leader before.
     Elected {
         node: u16,
@@ -89,7 +89,7 @@ pub(crate) enum News {
 /// counts.
 #[derive(Debug, Default)]
 pub(crate) struct Observer {
-    views: BTreeMap<u16, View>,
+    views: BTreeMap<u16, NodeView>,
     /// The last leader, and its term.
     elected: Option<(u16, u64)>,
     leader_lost: Option<Instant>,
@@ -133,12 +133,17 @@ impl Observer {
     }
 
     /// The last view of a node.
-    pub(crate) fn view(&self, node: u16) -> Option<&View> {
+    pub(crate) fn view(&self, node: u16) -> Option<&NodeView> {
         self.views.get(&node)
     }
 
     /// Processes a new view of a node, and returns the news.
-    pub(crate) fn observe(&mut self, node: u16, view: Option<View>, now: Instant) -> Vec<News> {
+    pub(crate) fn observe(
+        &mut self,
+        node: u16,
+        view: Option<NodeView>,
+        now: Instant,
+    ) -> Vec<Observation> {
         let Some(view) = view else {
             self.views.remove(&node);
             return Vec::new();
@@ -148,7 +153,7 @@ impl Observer {
         if view.leads() && newer {
             let gap = self.leader_lost.take().map(|lost| now.duration_since(lost));
             self.elected = Some((node, view.term));
-            news.push(News::Elected { node, term: view.term, gap });
+            news.push(Observation::Elected { node, term: view.term, gap });
         }
         self.views.insert(node, view);
         news.extend(self.caught_up(node, now));
@@ -156,9 +161,9 @@ impl Observer {
         news
     }
 
-    fn left_out(&mut self, node: u16, now: Instant) -> Option<News> {
+    fn left_out(&mut self, node: u16, now: Instant) -> Option<Observation> {
         let finds_none = self.views.get(&node).is_some_and(|view| view.leader.is_none());
-        if !finds_none || !self.views.values().any(View::leads) {
+        if !finds_none || !self.views.values().any(NodeView::leads) {
             self.left_out.remove(&node);
             return None;
         }
@@ -167,12 +172,12 @@ impl Observer {
             return None;
         }
         *is_told = true;
-        Some(News::LeftOut { node })
+        Some(Observation::LeftOut { node })
     }
 
     /// A node has caught up when it follows a leader of the current term (or leads) and has
     /// applied what any node knows to be committed.
-    fn caught_up(&mut self, node: u16, now: Instant) -> Option<News> {
+    fn caught_up(&mut self, node: u16, now: Instant) -> Option<Observation> {
         let started = *self.behind.get(&node)?;
         let view = self.views.get(&node)?;
         let committed = self.views.values().map(|view| view.commit_index).max()?;
@@ -182,7 +187,7 @@ impl Observer {
         }
         let applied = view.applied_index;
         self.behind.remove(&node);
-        Some(News::CaughtUp { node, applied, took: now.duration_since(started) })
+        Some(Observation::CaughtUp { node, applied, took: now.duration_since(started) })
     }
 }
 
@@ -190,9 +195,9 @@ impl Observer {
 mod tests {
     use super::*;
 
-    fn view(role: &str, leader: Option<u64>, term: u64, applied: u64) -> Option<View> {
+    fn view(role: &str, leader: Option<u64>, term: u64, applied: u64) -> Option<NodeView> {
         let (role, commit_index) = (role.to_owned(), applied);
-        Some(View { role, leader, term, commit_index, applied_index: applied })
+        Some(NodeView { role, leader, term, commit_index, applied_index: applied })
     }
 
     fn after(start: Instant, milliseconds: u64) -> Instant {
@@ -202,7 +207,7 @@ mod tests {
     #[test]
     fn an_election_is_told_once_and_a_deposed_leader_not_at_all() {
         let (mut observer, now) = (Observer::default(), Instant::now());
-        let elected = |node, term| vec![News::Elected { node, term, gap: None }];
+        let elected = |node, term| vec![Observation::Elected { node, term, gap: None }];
         assert_eq!(observer.observe(1, view("follower", None, 1, 0), now), []);
         assert_eq!(observer.observe(2, view("leader", Some(2), 1, 0), now), elected(2, 1));
         assert_eq!(observer.observe(2, view("leader", Some(2), 1, 5), now), []);
@@ -219,7 +224,7 @@ mod tests {
         assert!(observer.ended(2, start), "the leader");
         let news = observer.observe(3, view("leader", Some(3), 2, 0), after(start, 700));
         let gap = Some(Duration::from_millis(700));
-        assert_eq!(news, [News::Elected { node: 3, term: 2, gap }]);
+        assert_eq!(news, [Observation::Elected { node: 3, term: 2, gap }]);
     }
 
     #[test]
@@ -229,7 +234,7 @@ mod tests {
         assert!(observer.away(2, start));
         observer.back(2);
         let news = observer.observe(3, view("leader", Some(3), 2, 0), after(start, 700));
-        assert_eq!(news, [News::Elected { node: 3, term: 2, gap: None }]);
+        assert_eq!(news, [Observation::Elected { node: 3, term: 2, gap: None }]);
     }
 
     #[test]
@@ -242,7 +247,7 @@ mod tests {
         assert_eq!(observer.observe(2, view("follower", Some(1), 3, 99), after(start, 200)), []);
         let news = observer.observe(2, view("follower", Some(1), 3, 100), after(start, 300));
         let took = Duration::from_millis(300);
-        assert_eq!(news, [News::CaughtUp { node: 2, applied: 100, took }]);
+        assert_eq!(news, [Observation::CaughtUp { node: 2, applied: 100, took }]);
         assert_eq!(observer.observe(2, view("follower", Some(1), 3, 100), start), []);
     }
 
@@ -259,13 +264,13 @@ mod tests {
             observer.observe(1, view(role, leader, 1, 5), now);
             assert_eq!(news.len(), usize::from(seconds >= 26), "{seconds}");
         }
-        assert_eq!(news, [News::LeftOut { node: 2 }]);
+        assert_eq!(news, [Observation::LeftOut { node: 2 }]);
         // After another start it is reported again.
         observer.ended(2, after(start, 60_000));
         let mut again = |seconds: u64| {
             observer.observe(2, view("pre-candidate", None, 0, 0), after(start, seconds * 1000))
         };
-        assert_eq!([again(61), again(67)], [vec![], vec![News::LeftOut { node: 2 }]]);
+        assert_eq!([again(61), again(67)], [vec![], vec![Observation::LeftOut { node: 2 }]]);
     }
 
     #[test]

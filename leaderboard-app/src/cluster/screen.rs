@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use super::load::Score;
-use super::observer::View;
+use super::observer::NodeView;
 use super::plan::{Member, page_address};
 
 /// The status of a node at one moment.
@@ -18,7 +18,7 @@ pub(crate) struct NodeRow {
     pub(crate) http: SocketAddr,
     pub(crate) raft: SocketAddr,
     pub(crate) data: String,
-    pub(crate) view: Option<View>,
+    pub(crate) view: Option<NodeView>,
     pub(crate) is_paused: bool,
     pub(crate) is_cut: bool,
 }

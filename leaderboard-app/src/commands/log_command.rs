@@ -174,7 +174,7 @@ struct ErrorLine {
 /// Runs a command to its end; returns the exit code.
 pub(crate) fn run(args: &LogArgs) -> u8 {
     let stdout = io::stdout();
-    let mut out = Out {
+    let mut out = Printer {
         width: stdout.is_terminal().then(text::terminal_columns).flatten(),
         to: BufWriter::with_capacity(64 << 10, stdout.lock()),
     };
@@ -206,13 +206,13 @@ pub(crate) fn run(args: &LogArgs) -> u8 {
 }
 
 /// Where the output goes.
-struct Out<W> {
+struct Printer<W> {
     to: W,
     /// The width of the terminal in columns, if the output is one.
     width: Option<usize>,
 }
 
-impl<W: Write> Out<W> {
+impl<W: Write> Printer<W> {
     /// Writes a line of text, with control characters escaped for the terminal.
     fn line(&mut self, line: &str) -> io::Result<()> {
         writeln!(self.to, "{}", text::printable(line))

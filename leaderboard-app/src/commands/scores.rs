@@ -155,7 +155,7 @@ pub(super) fn receipt(said: Value) -> Result<String, Failure> {
 }
 
 #[derive(Deserialize)]
-struct Standing {
+struct PlayerRank {
     #[serde(flatten)]
     row: Row,
     of: u64,
@@ -202,7 +202,7 @@ pub(crate) async fn rank(args: &RankArgs) -> Result<(), Failure> {
         say(&said.to_string());
         return Ok(());
     }
-    let Standing { row: Row { rank, player, score }, of, percentile } = read(said)?;
+    let PlayerRank { row: Row { rank, player, score }, of, percentile } = read(said)?;
     let player = printable(&player);
     say(&format!(
         "{player} has {score}, rank {rank} of {of}, at least as good as {percentile:.1} % of the \

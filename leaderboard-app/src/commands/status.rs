@@ -14,7 +14,7 @@ use super::{Output, StatusArgs, say};
 use crate::exit::{FAILED, Failure};
 
 mod problems;
-use problems::{Problem, problems};
+use problems::{Finding, problems};
 
 /// The interval of `--watch`.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -77,7 +77,7 @@ pub(super) async fn run(args: &StatusArgs) -> Result<(), Failure> {
 }
 
 /// Asks all nodes, and repeats that while a problem may be temporary.
-async fn look(client: &Arc<Client>, endpoints: Vec<String>) -> (Vec<Report>, Vec<Problem>) {
+async fn look(client: &Arc<Client>, endpoints: Vec<String>) -> (Vec<Report>, Vec<Finding>) {
     let begun = Instant::now();
     let before = ask(client, endpoints.clone()).await;
     let mut found = of(&before, &[]);
@@ -150,7 +150,7 @@ async fn ask(client: &Arc<Client>, endpoints: Vec<String>) -> Vec<Report> {
 /// Shows the status and the problems.
 fn show(
     lines: &[Report],
-    problems: &[Problem],
+    problems: &[Finding],
     output: Output,
     before: &str,
 ) -> Result<(), Failure> {
@@ -223,10 +223,10 @@ fn views(lines: &[Report]) -> impl Iterator<Item = &ClusterView> {
 }
 
 /// The problems that these answers reveal. `before` has the answers from a moment ago.
-fn of(lines: &[Report], before: &[Report]) -> Vec<Problem> {
+fn of(lines: &[Report], before: &[Report]) -> Vec<Finding> {
     let silent = lines.iter().filter(|line| line.said.is_err()).count();
     let text = format!("{silent} of {} do not answer", lines.len());
-    let silent = (silent > 0).then_some(Problem { text, may_pass: false });
+    let silent = (silent > 0).then_some(Finding { text, may_pass: false });
     let (now, before): (Vec<_>, Vec<_>) = (views(lines).collect(), views(before).collect());
     silent.into_iter().chain(problems(&now, &before)).collect()
 }

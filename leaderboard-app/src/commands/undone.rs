@@ -36,7 +36,7 @@ impl Undone {
         }
     }
 
-    /// The message for the user, with advice. `guessing` means that he has named no address.
+    /// The message for the user, with advice. `guessing` means that the user has named no address.
     pub(super) fn tell(self, guessing: bool) -> Failure {
         let message = match self {
             Self::Failed(failure) => return failure,

@@ -47,7 +47,7 @@ struct Watched {
 }
 
 #[derive(Deserialize)]
-struct Snapshot {
+struct SnapshotEvent {
     ranking: String,
     rows: Vec<Row>,
 }
@@ -202,7 +202,7 @@ impl TopArgs {
 }
 
 impl Watched {
-    fn replace(&mut self, Snapshot { ranking, rows }: Snapshot) -> Vec<String> {
+    fn replace(&mut self, SnapshotEvent { ranking, rows }: SnapshotEvent) -> Vec<String> {
         (self.ranking, self.rows) = (ranking, rows);
         self.rows.iter().map(|row| row.player.clone()).collect()
     }

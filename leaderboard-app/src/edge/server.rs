@@ -24,7 +24,7 @@ use tokio::time::{sleep, timeout};
 use tracing::{debug, warn};
 
 use super::connection::exchange::Watched;
-use super::connection::framing::Refusal;
+use super::connection::framing::FramingError;
 use super::connection::slots::{Busy, ConnectionLimit, Slot};
 use super::connection::stream::ClientStream;
 use super::protection::Guard;
@@ -90,7 +90,7 @@ pub(crate) trait Handler: Clone + Send + Sync + 'static {
     fn answer(
         &self,
         request: Request<Watched<Incoming>>,
-        refusal: Option<Refusal>,
+        refusal: Option<FramingError>,
     ) -> impl Future<Output = Response<Self::Body>> + Send;
 }
 

@@ -8,7 +8,7 @@ use hyper::body::Incoming;
 
 use crate::edge::body::Body;
 use crate::edge::connection::exchange::Watched;
-use crate::edge::connection::framing::Refusal;
+use crate::edge::connection::framing::FramingError;
 use crate::edge::connection::slots::Busy;
 use crate::edge::server::Handler;
 use crate::edge::trunk::{TrunkServer, wants_trunk};
@@ -16,13 +16,13 @@ use crate::rest::Rest;
 
 /// Answers one client.
 #[derive(Clone)]
-pub(super) struct Client {
+pub(super) struct ClientHandler {
     pub(super) rest: Arc<Rest>,
     pub(super) trunk_server: TrunkServer,
     pub(super) peer: IpAddr,
 }
 
-impl Handler for Client {
+impl Handler for ClientHandler {
     type Body = Body;
 
     fn upgrade(
@@ -39,7 +39,7 @@ impl Handler for Client {
     async fn answer(
         &self,
         request: Request<Watched<Incoming>>,
-        refusal: Option<Refusal>,
+        refusal: Option<FramingError>,
     ) -> Response<Body> {
         match refusal {
             None => self.rest.answer(request.map(Body::new), self.peer).await,

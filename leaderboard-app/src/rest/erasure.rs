@@ -44,7 +44,7 @@ impl Erasure {
         }
     }
 
-    /// The last removal of a player, if he may still be on the disk: in the log, or in a snapshot
+    /// The last removal of a player, if the name may still be on the disk: in the log, or in a snapshot
     /// that is older than one that this node has restored.
     pub(crate) fn due(&self) -> Option<Removal> {
         let removal = self.raft.read_stale().last_removal();

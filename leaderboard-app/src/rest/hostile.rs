@@ -10,7 +10,7 @@ use leaderboard_app_state::types::{Player, Score};
 use super::problem::Problem;
 use super::{json, operations, rankings, votes};
 use crate::edge::body::{Body, Request, Response};
-use crate::edge::connection::framing::Refusal;
+use crate::edge::connection::framing::FramingError;
 
 const TIMEOUT: Duration = Duration::from_millis(50);
 
@@ -25,7 +25,7 @@ pub(crate) fn votes_read() -> u64 {
 }
 
 /// The response to a request that the gate before the parser has refused.
-pub(crate) fn refuse(refusal: Refusal) -> Response {
+pub(crate) fn refuse(refusal: FramingError) -> Response {
     Problem::of_framing(refusal).render(None)
 }
 

@@ -6,7 +6,7 @@ use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 use xxhash_rust::xxh3::xxh3_128;
 
 use super::openapi::Document;
-use super::tags::{self, Known};
+use super::tags::{self, IfNoneMatch};
 use super::wiring::Routes;
 use crate::edge::body::{Body, Request, Response};
 use crate::files::{FILES, HTML, MARKDOWN};
@@ -56,7 +56,7 @@ fn file(
     tag: &HeaderValue,
     asked: &HeaderMap,
 ) -> Response {
-    let known = Known::of(asked).has(tag);
+    let known = IfNoneMatch::of(asked).has(tag);
     let body = if known { Body::empty() } else { Body::from(Bytes::from_static(content)) };
     let mut response = Response::new(body);
     if known {

@@ -4,7 +4,7 @@ use raft_grpc::{LogPosition, NodeId, NotApplied, ProposeError, ReadError};
 
 use super::level::Level;
 use crate::edge::body::Response;
-use crate::edge::connection::framing::Refusal;
+use crate::edge::connection::framing::FramingError;
 use crate::edge::headers::CONSISTENCY;
 use crate::edge::problem;
 pub(crate) use crate::edge::problem::{Code, Outcome, Retry};
@@ -47,7 +47,7 @@ impl Problem {
     }
 
     /// A request that can be parsed in more than one way.
-    pub(super) fn of_framing(refusal: Refusal) -> Self {
+    pub(super) fn of_framing(refusal: FramingError) -> Self {
         Self::refused(refusal.code(), format!("{}.", sentence(&refusal)))
     }
 

@@ -14,7 +14,7 @@ use super::freshness::Freshness;
 use super::params::Params;
 use super::problem::{Code, Problem};
 use super::request::Deadline;
-use super::tags::{self, Known};
+use super::tags::{self, IfNoneMatch};
 use super::{Api, reflects};
 use crate::edge::body::{Body, Request, Response};
 use crate::edge::headers::CONSISTENCY;
@@ -24,7 +24,7 @@ use crate::edge::headers::CONSISTENCY;
 pub(crate) struct Reading {
     freshness: Freshness,
     deadline: Deadline,
-    known: Known,
+    known: IfNoneMatch,
 }
 
 impl Reading {
@@ -39,7 +39,11 @@ impl Reading {
         let deadline = Deadline::of(headers, timeout)?;
         let freshness = Freshness::of(headers, params)?;
         // With other methods, the header is a condition, not a question (RFC 9110 §13.1.2).
-        let known = if request.method().is_safe() { Known::of(headers) } else { Known::default() };
+        let known = if request.method().is_safe() {
+            IfNoneMatch::of(headers)
+        } else {
+            IfNoneMatch::default()
+        };
         Ok(Self { freshness, deadline, known })
     }
 
@@ -50,7 +54,7 @@ impl Reading {
 
     /// The same, but always with a body: the tag of the board does not cover all of it.
     pub(crate) fn whole(self) -> Self {
-        Self { known: Known::default(), ..self }
+        Self { known: IfNoneMatch::default(), ..self }
     }
 
     /// The parameter for links that should be answered in the same way.

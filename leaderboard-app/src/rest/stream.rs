@@ -39,7 +39,7 @@ mod streams;
 
 use feed::Resume;
 use follower::Follower;
-use list::{Missing, Wanted};
+use list::{Missing, Subscription};
 pub(crate) use streams::Streams;
 
 /// Maximum and default number of rows in a stream.
@@ -57,7 +57,7 @@ const X_ACCEL_BUFFERING: HeaderName = HeaderName::from_static("x-accel-buffering
 
 /// The parsed request.
 struct StreamRequest {
-    wanted: Wanted,
+    wanted: Subscription,
     /// The index of the client's list.
     seen: Option<LogIndex>,
     /// The index that another response to the client reflected.
@@ -112,7 +112,7 @@ fn read(
     // The header is from a browser that reconnects, and newer than its URL.
     let seen = last_event_id(request.headers())?.or(given.map(i64::cast_unsigned)).map(LogIndex);
     let least = least_index(request.headers())?;
-    Ok(StreamRequest { wanted: Wanted { board, season, rows }, seen, least, deadline })
+    Ok(StreamRequest { wanted: Subscription { board, season, rows }, seen, least, deadline })
 }
 
 fn last_event_id(headers: &HeaderMap) -> Result<Option<u64>, Problem> {
@@ -149,7 +149,7 @@ async fn as_fresh_as(
     Ok((here, Level::Linearizable, had))
 }
 
-fn unknown(wanted: &Wanted, missing: Missing) -> Problem {
+fn unknown(wanted: &Subscription, missing: Missing) -> Problem {
     let board = &wanted.board;
     match (missing, &wanted.season) {
         (Missing::Season, Some(season)) => {

@@ -66,9 +66,9 @@ fn digest_in(tag: &str) -> Option<Digest> {
 
 /// The responses that a client has already (RFC 9110 §13.1.2).
 #[derive(Debug, Default)]
-pub(crate) struct Known(Vec<HeaderValue>);
+pub(crate) struct IfNoneMatch(Vec<HeaderValue>);
 
-impl Known {
+impl IfNoneMatch {
     pub(crate) fn of(headers: &HeaderMap) -> Self {
         Self(headers.get_all(IF_NONE_MATCH).iter().cloned().collect())
     }

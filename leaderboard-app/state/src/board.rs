@@ -201,8 +201,8 @@ impl BoardState {
         std::iter::once(&mut self.all_time).chain(seasons.map(|season| &mut season.standings))
     }
 
-    /// Removes a player from all rankings, including those of ended seasons. Returns false if he
-    /// was on none.
+    /// Removes a player from all rankings, including those of ended seasons. Returns false if the
+    /// player was on none.
     pub(crate) fn remove(&mut self, number: u32, name: &str, by: By) -> bool {
         let mut was_there = false;
         for standings in self.all_rankings_mut() {
@@ -393,7 +393,7 @@ fn settle(
     if let (Some(number), Some(place)) = (player.number, place)
         && place.score == score
     {
-        // The player keeps his place, also among equal scores: he reached this score earlier.
+        // The player keeps the place, also among equal scores: this score was reached earlier.
         if matches!(rules.operator, Operator::Sum | Operator::Latest) && metadata.is_some() {
             standings.set_metadata(number, name, metadata);
         }
@@ -405,7 +405,7 @@ fn settle(
         && standings.len() >= capacity
         && standings.count_not_worse_than(score) >= capacity
     {
-        // A player who does not get on the board leaves nothing in the state, not even his name.
+        // A player who does not get on the board leaves nothing in the state, not even the name.
         return Outcome::NotImproved(receipt(0, standings.len()));
     }
     let number = names.number_with(player, name);

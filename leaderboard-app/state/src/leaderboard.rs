@@ -20,7 +20,7 @@ use crate::board_time::BoardTime;
 use crate::discard::discard;
 use crate::encoding::digest::{Digest, Mark};
 use crate::idempotency::{self, Asked, Decision, IdempotencyTable, Known, Limits};
-use crate::log::change::{self, Change, Presence, Wanted};
+use crate::log::change::{self, Change, ChangeCommand, Presence};
 use crate::log::command::{self, Vote};
 use crate::log::condition::Condition;
 use crate::ranking::history::Recent;
@@ -228,7 +228,7 @@ impl Leaderboard {
         command: &[u8],
     ) -> Replies {
         let decided = |outcomes| Replies { position, replayed: false, outcomes };
-        let Wanted { asked, condition, change, is_v1 } = match Wanted::read(command) {
+        let ChangeCommand { asked, condition, change, is_v1 } = match ChangeCommand::read(command) {
             Ok(read) => read,
             Err(error) => {
                 tracing::warn!(target: "leaderboard_app::leaderboard", %position, %error, "the entry holds a command that is not readable");

@@ -55,9 +55,9 @@ pub enum Outcome {
     /// The score counts: the player is new, or has a better score than before. A vote that counts
     /// always has this outcome.
     Added(Receipt),
-    /// The player has no better score than before. The receipt has his current score, which may be
+    /// The player has no better score than before. The receipt has the current score, which may be
     /// the submitted one, because on some boards the latest score counts. Its rank is 0 if the
-    /// board has no room for him.
+    /// board has no room for the player.
     NotImproved(Receipt),
     /// The new score would be out of bounds.
     OutOfBounds {
@@ -82,12 +82,12 @@ pub enum Outcome {
     BoardDeleted,
     /// A player was removed.
     PlayerRemoved {
-        /// The number of boards that he was on.
+        /// The number of boards that had the player.
         boards: u64,
     },
     /// A player was renamed.
     PlayerRenamed {
-        /// The number of boards that he is on.
+        /// The number of boards that have the player.
         boards: u64,
     },
 }

@@ -153,7 +153,8 @@ impl Leaderboard {
 impl Captured {
     /// Writes the bytes of the snapshot.
     pub(crate) fn write(&self, to: &mut dyn io::Write) -> io::Result<()> {
-        let mut out = Out { to, hash: Xxh3::new(), gathered: Vec::with_capacity(BUFFER_BYTES) };
+        let mut out =
+            HashingWriter { to, hash: Xxh3::new(), gathered: Vec::with_capacity(BUFFER_BYTES) };
         let head = out.room()?;
         let has_batches = self.batches.len() > 0;
         match self.time.behind_ms {
@@ -182,7 +183,7 @@ impl Captured {
         out.seal()
     }
 
-    fn write_board(&self, board: &BoardState, out: &mut Out<'_>) -> io::Result<()> {
+    fn write_board(&self, board: &BoardState, out: &mut HashingWriter<'_>) -> io::Result<()> {
         let head = out.room()?;
         codec::put_short_text(head, board.id.as_str());
         head.put_u64_le(board.created.0);
@@ -212,7 +213,7 @@ impl Captured {
         Ok(())
     }
 
-    fn write_ranking(&self, standings: &Standings, out: &mut Out<'_>) -> io::Result<()> {
+    fn write_ranking(&self, standings: &Standings, out: &mut HashingWriter<'_>) -> io::Result<()> {
         let head = out.room()?;
         head.put_u64_le(standings.changes());
         head.put_u64_le(standings.len());
@@ -228,14 +229,14 @@ impl Captured {
 }
 
 /// A writer that hashes its output.
-struct Out<'a> {
+struct HashingWriter<'a> {
     to: &'a mut dyn io::Write,
     hash: Xxh3,
     /// Bytes that were neither hashed nor written yet.
     gathered: Vec<u8>,
 }
 
-impl Out<'_> {
+impl HashingWriter<'_> {
     /// The buffer for the next few bytes.
     fn room(&mut self) -> io::Result<&mut Vec<u8>> {
         // No single call puts more bytes than this.

@@ -117,7 +117,7 @@ impl Snapshots {
         bytes_per_second_max: u64,
     ) -> io::Result<Self> {
         let cancelled = Arc::new(AtomicBool::new(false));
-        let mut pace = Pace::new(bytes_per_second_max, Arc::clone(&cancelled));
+        let mut pace = RateLimit::new(bytes_per_second_max, Arc::clone(&cancelled));
         let (store_to_read, news_of_reads) = (store.clone(), news.clone());
         let reading = Worker::start(format!("snapshots-out-{id}"), move |order| {
             let read = store_to_read.read_chunk(&order);
@@ -312,12 +312,12 @@ impl CutJob {
         let written = store.create(base).and_then(|writer| {
             let worked_since = Instant::now();
             let (failed, start) = (None, Vec::new());
-            let mut out = Out { writer, failed, start, cancelled: &cancelled, worked_since };
+            let mut out = CancellableWriter { writer, failed, start, cancelled: &cancelled, worked_since };
             let mut buffered = BufWriter::with_capacity(BUFFER_BYTES, &mut out);
             let outcome = capture.write(&mut buffered).and_then(|()| buffered.flush());
             // After an error the buffered rest must not be written.
             let _unwanted = buffered.into_parts();
-            let Out { writer, failed, start, .. } = out;
+            let CancellableWriter { writer, failed, start, .. } = out;
             match (failed, outcome) {
                 (Some(error), _) => Err(error),
                 (None, Ok(())) if cancelled.load(Ordering::Relaxed) => Ok(None),
@@ -353,7 +353,7 @@ impl CutJob {
 }
 
 /// The writer of a snapshot, which can be cancelled.
-struct Out<'a> {
+struct CancellableWriter<'a> {
     writer: SnapshotWriter,
     /// The store's error, which has more detail than an [`io::Error`].
     failed: Option<WalError>,
@@ -364,7 +364,7 @@ struct Out<'a> {
     worked_since: Instant,
 }
 
-impl Out<'_> {
+impl CancellableWriter<'_> {
     /// Pauses for as long as it has worked, so that the disk and the processor are free for
     /// requests.
     fn rest(&mut self) {
@@ -376,7 +376,7 @@ impl Out<'_> {
     }
 }
 
-impl io::Write for Out<'_> {
+impl io::Write for CancellableWriter<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         if self.cancelled.load(Ordering::Relaxed) {
             return Err(io::Error::other("the node stops"));
@@ -402,14 +402,14 @@ impl io::Write for Out<'_> {
 }
 
 /// Limits the rate of reading snapshots for other nodes, so that disk and network stay usable.
-struct Pace {
+struct RateLimit {
     bytes_per_second_max: u64,
     /// When the bytes read so far are within the rate.
     free_at: Instant,
     cancelled: Arc<AtomicBool>,
 }
 
-impl Pace {
+impl RateLimit {
     fn new(bytes_per_second_max: u64, cancelled: Arc<AtomicBool>) -> Self {
         Self { bytes_per_second_max, free_at: Instant::now(), cancelled }
     }

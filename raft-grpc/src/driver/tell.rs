@@ -13,12 +13,12 @@ const SEARCH_INTERVAL: Duration = Duration::from_secs(60);
 #[derive(Debug)]
 pub(crate) struct Teller {
     nonsense: Throttle,
-    search: Search,
+    search: LeaderSearch,
 }
 
 impl Teller {
     pub(crate) fn new() -> Self {
-        Self { nonsense: Throttle::new(Duration::from_secs(1)), search: Search::default() }
+        Self { nonsense: Throttle::new(Duration::from_secs(1)), search: LeaderSearch::default() }
     }
 
     /// `refusal` returns the node that refuses this one, and its reason.
@@ -31,7 +31,7 @@ impl Teller {
         if let Event::Role { role: RoleKind::Leader, .. } | Event::Role { leader: Some(_), .. } =
             event
         {
-            self.search = Search::default();
+            self.search = LeaderSearch::default();
         }
         match event {
             Event::Role { role, term, leader } => match (role, leader) {
@@ -96,7 +96,7 @@ impl Teller {
 /// The search for a leader. Without a majority the node repeats the same roles, about twice a
 /// second.
 #[derive(Debug, Default)]
-struct Search {
+struct LeaderSearch {
     told: Vec<RoleKind>,
     /// When the search was logged last.
     last: Option<Instant>,
@@ -104,13 +104,13 @@ struct Search {
 
 /// The log message about the search.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum News {
+enum SearchMessage {
     Role,
     NoEnd,
     Nothing,
 }
 
-impl Search {
+impl LeaderSearch {
     fn tell(
         &mut self,
         node: NodeId,
@@ -119,8 +119,10 @@ impl Search {
         refusal: impl FnOnce() -> Option<(NodeId, String)>,
     ) {
         match self.news(role, Instant::now()) {
-            News::Role => tracing::info!(%node, "is a {role} in term {term}, without a leader"),
-            News::NoEnd => match refusal() {
+            SearchMessage::Role => {
+                tracing::info!(%node, "is a {role} in term {term}, without a leader")
+            }
+            SearchMessage::NoEnd => match refusal() {
                 Some((peer, why)) => tracing::warn!(
                     %node,
                     "still finds no leader, in term {term}: it is refused by {peer}, which says: {why}"
@@ -130,20 +132,22 @@ impl Search {
                     "still finds no leader, in term {term}: a majority of the voters must run and reach each other"
                 ),
             },
-            News::Nothing => tracing::debug!(%node, "is a {role} in term {term}, without a leader"),
+            SearchMessage::Nothing => {
+                tracing::debug!(%node, "is a {role} in term {term}, without a leader")
+            }
         }
     }
 
     /// Logs each role once, then from time to time that the search continues.
-    fn news(&mut self, role: RoleKind, now: Instant) -> News {
+    fn news(&mut self, role: RoleKind, now: Instant) -> SearchMessage {
         let is_quiet = |last| now.saturating_duration_since(last) < SEARCH_INTERVAL;
         let news = if !self.told.contains(&role) {
             self.told.push(role);
-            News::Role
+            SearchMessage::Role
         } else if self.last.is_some_and(is_quiet) {
-            return News::Nothing;
+            return SearchMessage::Nothing;
         } else {
-            News::NoEnd
+            SearchMessage::NoEnd
         };
         self.last = Some(now);
         news
@@ -173,16 +177,16 @@ mod tests {
     fn a_search_without_end_is_told_once_and_then_rarely() {
         use RoleKind::{Candidate, Follower, PreCandidate};
         let start = Instant::now();
-        let mut search = Search::default();
+        let mut search = LeaderSearch::default();
         let mut told = Vec::new();
         for half_seconds in 0..600 {
             let now = start + Duration::from_millis(500) * half_seconds;
             let roles = if half_seconds == 9 { [Candidate, Follower] } else { [PreCandidate; 2] };
             told.extend(roles.map(|role| search.news(role, now)));
         }
-        told.retain(|news| *news != News::Nothing);
-        assert_eq!(told[..3], [News::Role; 3]);
+        told.retain(|news| *news != SearchMessage::Nothing);
+        assert_eq!(told[..3], [SearchMessage::Role; 3]);
         // Once a minute after the last new role, which comes after 4.5 seconds.
-        assert_eq!(told[3..], [News::NoEnd; 4]);
+        assert_eq!(told[3..], [SearchMessage::NoEnd; 4]);
     }
 }

@@ -15,7 +15,7 @@ use crate::links::connect::connect;
 use crate::links::convert::{order_outcome_from_wire, order_to_wire};
 use crate::links::handshake::Identity;
 use crate::links::wire;
-use crate::orders::{Done, OrderError, Orders, Wanted};
+use crate::orders::{Done, LeaderOrder, OrderError, Orders};
 use crate::requests::{Nobody, PAUSE_MIN, Requests};
 
 /// How much shorter the leader's timeout is than the caller's, so that the leader's answer arrives
@@ -40,7 +40,7 @@ pub(crate) fn to_leader<'a>(
     requests: &'a Requests,
     orders: &'a Orders,
     identity: &'a Identity,
-    wanted: &'a Wanted,
+    wanted: &'a LeaderOrder,
     deadline: Instant,
 ) -> BoxFuture<'a, Result<Done, OrderError>> {
     Box::pin(find_and_ask(requests, orders, identity, wanted, deadline))
@@ -50,7 +50,7 @@ async fn find_and_ask(
     requests: &Requests,
     orders: &Orders,
     identity: &Identity,
-    wanted: &Wanted,
+    wanted: &LeaderOrder,
     deadline: Instant,
 ) -> Result<Done, OrderError> {
     if requests.draining.is_cancelled() {
@@ -87,7 +87,7 @@ async fn ask(
     identity: &Identity,
     group: GroupId,
     leader: NodeId,
-    wanted: &Wanted,
+    wanted: &LeaderOrder,
     deadline: Instant,
 ) -> Result<Done, OrderError> {
     let not_begun = || OrderError::NotLeader { leader: None };

@@ -10,7 +10,7 @@ use raft_core::{GroupId, NodeId, RoleKind, Status, Term};
 use crate::error::ProposeError;
 
 /// The metrics of a node's role and log.
-pub(crate) struct Standing {
+pub(crate) struct StatusGauges {
     /// The group, if the node runs several.
     labels: Vec<Label>,
     term: Gauge,
@@ -24,13 +24,13 @@ pub(crate) struct Standing {
     lagging: Vec<NodeId>,
 }
 
-impl std::fmt::Debug for Standing {
+impl std::fmt::Debug for StatusGauges {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Standing").field("leader", &self.leader).finish_non_exhaustive()
     }
 }
 
-impl Standing {
+impl StatusGauges {
     pub(crate) fn new(group: Option<GroupId>) -> Self {
         describe();
         let label = |group: GroupId| Label::new("group", group.0.to_string());
@@ -83,7 +83,7 @@ impl Standing {
     }
 }
 
-impl Drop for Standing {
+impl Drop for StatusGauges {
     /// Otherwise a node that has ended would seem to lead for ever.
     fn drop(&mut self) {
         self.is_leader.set(0.0);

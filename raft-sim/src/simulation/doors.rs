@@ -209,7 +209,7 @@ impl<W: Workload> Simulation<W> {
         }
     }
 
-    /// Sets the addresses of members, as an operator does when he adds them.
+    /// Sets the addresses of members, as an operator does when adding them.
     pub(super) fn introduce(&mut self, leader: NodeId, members: &Membership) {
         for id in members.nodes() {
             if let Some(address) = self.places.get(&id).map(|place| place.address.clone()) {

@@ -13,7 +13,7 @@ use super::{Launcher, NodeRow};
 
 /// The answer to the page.
 #[derive(Debug, Serialize)]
-struct State {
+struct LauncherStatus {
     nodes: Vec<NodeState>,
     /// Whether nodes can be cut off at all.
     can_cut: bool,
@@ -50,7 +50,7 @@ impl Launcher<'_> {
             };
             NodeState { id, state, is_cut: self.is_cut(id) }
         });
-        let state = State {
+        let state = LauncherStatus {
             nodes: nodes.collect(),
             can_cut: self.wires.is_some(),
             load: self.load.score(),

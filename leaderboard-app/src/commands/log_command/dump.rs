@@ -12,11 +12,11 @@ use raft_wal::inspect::{
 use serde::Serialize;
 
 use super::records::{self, MembersField, RecordLine};
-use super::{DumpArgs, LogError, Out, Output, holds_no_log, open, text};
+use super::{DumpArgs, LogError, Output, Printer, holds_no_log, open, text};
 use crate::exit::REFUSED_FOR_SAFETY;
 
 /// Runs the command; returns the exit code.
-pub(super) fn run<W: Write>(args: &DumpArgs, out: &mut Out<W>) -> Result<u8, LogError> {
+pub(super) fn run<W: Write>(args: &DumpArgs, out: &mut Printer<W>) -> Result<u8, LogError> {
     let DumpArgs { dir, from, to, segments, output } = args;
     if from > to {
         return Err(LogError::EmptyRange { from: *from, to: *to });
@@ -47,7 +47,7 @@ pub(super) fn run<W: Write>(args: &DumpArgs, out: &mut Out<W>) -> Result<u8, Log
 }
 
 struct Dump<'a, W> {
-    out: &'a mut Out<W>,
+    out: &'a mut Printer<W>,
     json: bool,
     range: RangeInclusive<u64>,
     /// Also show records without an index.

@@ -9,7 +9,7 @@ use serde::Serialize;
 
 use super::records::MembersField;
 use super::table::{self, FileField};
-use super::{LogError, Out, Output, VerifyArgs, holds_no_log, open, text};
+use super::{LogError, Output, Printer, VerifyArgs, holds_no_log, open, text};
 use crate::commands::progress;
 use crate::exit::{DISK_FAILURE, REFUSED_FOR_SAFETY};
 
@@ -19,7 +19,7 @@ const COLUMNS: usize = 80;
 const INDENT: usize = 9;
 
 /// Checks the directory and reports the results; returns the exit code.
-pub(super) fn run<W: Write>(args: &VerifyArgs, out: &mut Out<W>) -> Result<u8, LogError> {
+pub(super) fn run<W: Write>(args: &VerifyArgs, out: &mut Printer<W>) -> Result<u8, LogError> {
     let inspector = open(&args.dir)?;
     let bar = progress::of_bytes("reading", inspector.bytes().ok());
     let read = bar.clone();
@@ -121,7 +121,7 @@ struct Found<'a> {
 }
 
 impl Found<'_> {
-    fn tell<W: Write>(&self, out: &mut Out<W>) -> io::Result<()> {
+    fn tell<W: Write>(&self, out: &mut Printer<W>) -> io::Result<()> {
         let inspection = self.inspection;
         if let Some(identity) = &inspection.identity {
             let (owner, version) = (&identity.identity, identity.format_version);

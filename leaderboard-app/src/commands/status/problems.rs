@@ -16,17 +16,17 @@ const ROOM_BYTES: u64 = 1 << 30;
 
 /// A problem of the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Problem {
+pub(super) struct Finding {
     pub(super) text: String,
     /// The problem may be temporary: an election, or news that has not arrived yet.
     pub(super) may_pass: bool,
 }
 
 /// All problems. `before` has the views of the same nodes from a moment ago.
-pub(super) fn problems(views: &[&ClusterView], before: &[&ClusterView]) -> Vec<Problem> {
+pub(super) fn problems(views: &[&ClusterView], before: &[&ClusterView]) -> Vec<Finding> {
     let Some(reference) = reference(views) else { return Vec::new() };
-    let lasts = |text| Problem { text, may_pass: false };
-    let passes = |text| Problem { text, may_pass: true };
+    let lasts = |text| Finding { text, may_pass: false };
+    let passes = |text| Finding { text, may_pass: true };
     let mut found = Vec::new();
     match clusters(views) {
         Some(text) => found.push(passes(text)),

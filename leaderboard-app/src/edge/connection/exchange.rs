@@ -12,14 +12,14 @@ use http::{HeaderMap, HeaderValue, Request};
 use hyper::body::{Body, Frame, SizeHint};
 use hyper::upgrade::OnUpgrade;
 
-use super::framing::{REFUSED_TARGET, Refusal};
+use super::framing::{FramingError, REFUSED_TARGET};
 
 /// Shared by the [stream](super::stream::ClientStream) of a client and the handler of its requests.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Exchange(Arc<State>);
+pub(crate) struct Exchange(Arc<Flags>);
 
 #[derive(Debug, Default)]
-struct State {
+struct Flags {
     /// The request was not read to its end.
     unfinished: AtomicBool,
     /// There may be unread bytes: of that request, or after it.
@@ -27,7 +27,7 @@ struct State {
     /// The client has sent only the head, and waits for `100 Continue`, which it has not got yet.
     withheld: AtomicBool,
     /// Why the last request was refused.
-    refusal: OnceLock<Refusal>,
+    refusal: OnceLock<FramingError>,
     /// The connection has switched from HTTP to another protocol.
     upgraded: AtomicBool,
     /// An upgrade that the client has asked for, and the server has not accepted.
@@ -36,7 +36,7 @@ struct State {
 
 impl Exchange {
     /// Why the client's request was refused, if this request replaces it.
-    pub(crate) fn refusal<B>(&self, request: &Request<B>) -> Option<Refusal> {
+    pub(crate) fn refusal<B>(&self, request: &Request<B>) -> Option<FramingError> {
         let refusal = self.0.refusal.get().copied();
         refusal.filter(|_| request.uri().path() == REFUSED_TARGET)
     }
@@ -77,7 +77,7 @@ impl Exchange {
         self.more_has_come();
     }
 
-    pub(crate) fn refuse(&self, refusal: Refusal) {
+    pub(crate) fn refuse(&self, refusal: FramingError) {
         // This is set only once: nothing passes after a refusal.
         let _ = self.0.refusal.set(refusal);
     }

@@ -63,7 +63,7 @@ const END_TO_END: [&str; 22] = [
 
 /// Why a head was refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Refusal {
+pub(crate) enum FramingError {
     HeadTooLarge,
     TooManyHeaders,
     BareLineEnd,
@@ -80,7 +80,7 @@ pub(crate) enum Refusal {
     HidesHeader,
 }
 
-impl Refusal {
+impl FramingError {
     pub(crate) const fn code(self) -> Code {
         match self {
             Self::HeadTooLarge | Self::TooManyHeaders => Code::HeadTooLarge,
@@ -89,7 +89,7 @@ impl Refusal {
     }
 }
 
-impl fmt::Display for Refusal {
+impl fmt::Display for FramingError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::HeadTooLarge => "the request line and headers are too long",
@@ -117,13 +117,13 @@ pub(super) struct Gate {
     /// Received bytes that the parser has not got yet. It may get the first `passed` of them.
     held: BytesMut,
     passed: usize,
-    state: State,
-    refusal: Option<Refusal>,
+    state: Phase,
+    refusal: Option<FramingError>,
 }
 
 /// The position of the first byte that has not passed yet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum State {
+enum Phase {
     /// In the head of a request; its first `scanned` bytes do not contain the end.
     Head { scanned: usize },
     /// In a body with a `Content-Length`.
@@ -136,7 +136,7 @@ enum State {
 
 impl Gate {
     pub(super) fn new(head_bytes_max: usize) -> Self {
-        let state = State::Head { scanned: 0 };
+        let state = Phase::Head { scanned: 0 };
         Self { head_bytes_max, held: BytesMut::new(), passed: 0, state, refusal: None }
     }
 
@@ -146,7 +146,7 @@ impl Gate {
     }
 
     /// Why a request was refused. Nothing passes after it.
-    pub(super) fn refusal(&self) -> Option<Refusal> {
+    pub(super) fn refusal(&self) -> Option<FramingError> {
         self.refusal
     }
 
@@ -182,27 +182,27 @@ impl Gate {
             return Ok(false);
         }
         match self.state {
-            State::Head { scanned } => Ok(self.judge_head(scanned)),
-            State::Body { remaining } => {
+            Phase::Head { scanned } => Ok(self.judge_head(scanned)),
+            Phase::Body { remaining } => {
                 let held = self.held.len();
                 self.passed = usize::try_from(remaining).map_or(held, |body| body.min(held));
                 let remaining = remaining - self.passed as u64;
                 self.state = match remaining {
-                    0 => State::Head { scanned: 0 },
-                    _ => State::Body { remaining },
+                    0 => Phase::Head { scanned: 0 },
+                    _ => Phase::Body { remaining },
                 };
                 Ok(true)
             }
-            State::Chunked(mut chunked) => {
+            Phase::Chunked(mut chunked) => {
                 let (passed, ended) = chunked.follow(&self.held)?;
                 self.passed = passed;
                 self.state = match ended {
-                    true => State::Head { scanned: 0 },
-                    false => State::Chunked(chunked),
+                    true => Phase::Head { scanned: 0 },
+                    false => Phase::Chunked(chunked),
                 };
                 Ok(true)
             }
-            State::Refused => {
+            Phase::Refused => {
                 self.held.clear();
                 Ok(false)
             }
@@ -213,7 +213,7 @@ impl Gate {
         // The parser skips empty lines before a request line; they are not part of the head.
         if self.held.starts_with(b"\r\n") {
             self.passed = 2;
-            self.state = State::Head { scanned: 0 };
+            self.state = Phase::Head { scanned: 0 };
             return true;
         }
         let verdict = match head_length(&self.held, scanned) {
@@ -222,10 +222,10 @@ impl Gate {
                 framing(&self.held[..length]).map(|body| (length, body))
             }
             Ok(None) if self.held.len() < self.head_bytes_max => {
-                self.state = State::Head { scanned: self.held.len() };
+                self.state = Phase::Head { scanned: self.held.len() };
                 return false;
             }
-            Ok(_) => Err(Refusal::HeadTooLarge),
+            Ok(_) => Err(FramingError::HeadTooLarge),
         };
         match verdict {
             Ok((length, next)) => {
@@ -236,7 +236,7 @@ impl Gate {
                 self.refusal = Some(refusal);
                 self.held = BytesMut::from(REFUSED_REQUEST);
                 self.passed = self.held.len();
-                self.state = State::Refused;
+                self.state = Phase::Refused;
             }
         }
         true
@@ -244,16 +244,18 @@ impl Gate {
 }
 
 /// The length of the head with its empty line, if it is complete. Every line must end in CR LF.
-fn head_length(held: &[u8], scanned: usize) -> Result<Option<usize>, Refusal> {
+fn head_length(held: &[u8], scanned: usize) -> Result<Option<usize>, FramingError> {
     // At most three bytes of the end were scanned before.
     let from = scanned.saturating_sub(3);
     for index in memchr3_iter(0, b'\r', b'\n', &held[from..]).map(|at| from + at) {
         match held[index] {
-            0 => return Err(Refusal::ForbiddenByte),
-            b'\n' if index == 0 || held[index - 1] != b'\r' => return Err(Refusal::BareLineEnd),
+            0 => return Err(FramingError::ForbiddenByte),
+            b'\n' if index == 0 || held[index - 1] != b'\r' => {
+                return Err(FramingError::BareLineEnd);
+            }
             b'\n' if held[..index].ends_with(b"\r\n\r") => return Ok(Some(index + 1)),
             b'\r' if held.get(index + 1).is_some_and(|&next| next != b'\n') => {
-                return Err(Refusal::BareLineEnd);
+                return Err(FramingError::BareLineEnd);
             }
             _ => {}
         }
@@ -262,67 +264,67 @@ fn head_length(held: &[u8], scanned: usize) -> Result<Option<usize>, Refusal> {
 }
 
 /// The state after a complete head, according to its headers.
-fn framing(head: &[u8]) -> Result<State, Refusal> {
+fn framing(head: &[u8]) -> Result<Phase, FramingError> {
     let mut begin = 0;
     let ends = memchr_iter(b'\n', &head[..head.len() - 2]);
     let mut lines = ends.map(|end| &head[std::mem::replace(&mut begin, end + 1)..end]);
     let first = lines.next().unwrap_or_default();
     let is_old = first.trim_ascii_end().ends_with(b"HTTP/1.0");
-    let mut told = Told::default();
+    let mut told = FramingHeaders::default();
     for (number, line) in lines.enumerate() {
         if number >= HEADERS_MAX {
-            return Err(Refusal::TooManyHeaders);
+            return Err(FramingError::TooManyHeaders);
         }
         let line = line.strip_suffix(b"\r").unwrap_or(line);
         if line.first().is_some_and(|byte| is_blank(*byte)) {
-            return Err(Refusal::FoldedHeader);
+            return Err(FramingError::FoldedHeader);
         }
         let Some(colon) = line.iter().position(|&byte| byte == b':') else {
-            return Err(Refusal::HeaderWithoutName);
+            return Err(FramingError::HeaderWithoutName);
         };
         let (name, value) = (&line[..colon], line[colon + 1..].trim_ascii());
         if name.is_empty() || name.iter().any(|&byte| is_blank(byte)) {
-            return Err(Refusal::HeaderWithoutName);
+            return Err(FramingError::HeaderWithoutName);
         }
         told.take(name, value)?;
     }
     // HTTP/1.0 does not require `Host`.
     if told.hosts > 1 || (told.hosts == 0 && !is_old) {
-        return Err(Refusal::NotOneHost);
+        return Err(FramingError::NotOneHost);
     }
     match (told.length, told.is_chunked) {
-        (Some(_), true) => Err(Refusal::TwoFramings),
-        (None, true) if is_old => Err(Refusal::ChunkedInOldVersion),
-        (None, true) => Ok(State::Chunked(Chunked::Size { value: 0, line: 0 })),
-        (None | Some(0), false) => Ok(State::Head { scanned: 0 }),
-        (Some(remaining), false) => Ok(State::Body { remaining }),
+        (Some(_), true) => Err(FramingError::TwoFramings),
+        (None, true) if is_old => Err(FramingError::ChunkedInOldVersion),
+        (None, true) => Ok(Phase::Chunked(Chunked::Size { value: 0, line: 0 })),
+        (None | Some(0), false) => Ok(Phase::Head { scanned: 0 }),
+        (Some(remaining), false) => Ok(Phase::Body { remaining }),
     }
 }
 
 /// The headers so far that determine the framing.
 #[derive(Default)]
-struct Told {
+struct FramingHeaders {
     length: Option<u64>,
     is_chunked: bool,
     hosts: u32,
 }
 
-impl Told {
-    fn take(&mut self, name: &[u8], value: &[u8]) -> Result<(), Refusal> {
+impl FramingHeaders {
+    fn take(&mut self, name: &[u8], value: &[u8]) -> Result<(), FramingError> {
         let is = |known: &str| name.eq_ignore_ascii_case(known.as_bytes());
         if is("content-length") {
             if self.length.replace(content_length(value)?).is_some() {
-                return Err(Refusal::RepeatedContentLength);
+                return Err(FramingError::RepeatedContentLength);
             }
         } else if is("transfer-encoding") {
             if self.is_chunked || !value.eq_ignore_ascii_case(b"chunked") {
-                return Err(Refusal::UnknownTransferEncoding);
+                return Err(FramingError::UnknownTransferEncoding);
             }
             self.is_chunked = true;
         } else if is("host") {
             self.hosts += 1;
             if !is_host(value) {
-                return Err(Refusal::InvalidHost);
+                return Err(FramingError::InvalidHost);
             }
         } else if is("connection") {
             let mut names = value.split(|&byte| byte == b',').map(<[u8]>::trim_ascii);
@@ -330,7 +332,7 @@ impl Told {
                 END_TO_END.iter().any(|known| name.eq_ignore_ascii_case(known.as_bytes()))
             };
             if names.any(hides) {
-                return Err(Refusal::HidesHeader);
+                return Err(FramingError::HidesHeader);
             }
         }
         Ok(())
@@ -347,11 +349,11 @@ fn is_host(value: &[u8]) -> bool {
     })
 }
 
-fn content_length(value: &[u8]) -> Result<u64, Refusal> {
+fn content_length(value: &[u8]) -> Result<u64, FramingError> {
     // `u64::from_str` would accept a sign.
     let digits = !value.is_empty() && value.iter().all(u8::is_ascii_digit);
     let number = str::from_utf8(value).ok().filter(|_| digits);
-    number.and_then(|text| text.parse().ok()).ok_or(Refusal::InvalidContentLength)
+    number.and_then(|text| text.parse().ok()).ok_or(FramingError::InvalidContentLength)
 }
 
 fn is_blank(byte: u8) -> bool {

@@ -178,8 +178,8 @@ pub(crate) struct Busy(Arc<Slot>);
 
 impl Busy {
     /// The body of the answer, which keeps the connection busy until it is sent.
-    pub(crate) fn until_sent<B>(self, body: B) -> Answer<B> {
-        Answer { body, _busy: self }
+    pub(crate) fn until_sent<B>(self, body: B) -> BusyBody<B> {
+        BusyBody { body, _busy: self }
     }
 }
 
@@ -193,12 +193,12 @@ impl Drop for Busy {
 
 /// A body that keeps its connection busy.
 #[derive(Debug)]
-pub(crate) struct Answer<B> {
+pub(crate) struct BusyBody<B> {
     body: B,
     _busy: Busy,
 }
 
-impl<B: Body + Unpin> Body for Answer<B> {
+impl<B: Body + Unpin> Body for BusyBody<B> {
     type Data = B::Data;
     type Error = B::Error;
 

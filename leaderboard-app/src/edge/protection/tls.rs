@@ -53,10 +53,10 @@ const REMIND_INTERVAL: Duration = Duration::from_secs(60 * 60);
 
 /// Accepts TLS connections of clients.
 #[derive(Debug)]
-pub(super) struct Tls(Arc<Followed<Identity>>);
+pub(super) struct Tls(Arc<Followed<ServerCertificate>>);
 
 /// The parsed files.
-pub(super) struct Identity {
+pub(super) struct ServerCertificate {
     config: Arc<ServerConfig>,
     certificate: PathBuf,
     /// `None` if the certificate's validity cannot be parsed.
@@ -70,7 +70,7 @@ impl Tls {
         Ok(Self(Arc::new(Followed::open(paths, of_files)?)))
     }
 
-    pub(super) fn files(&self) -> Arc<Followed<Identity>> {
+    pub(super) fn files(&self) -> Arc<Followed<ServerCertificate>> {
         Arc::clone(&self.0)
     }
 
@@ -141,7 +141,7 @@ async fn refuse(stream: TcpStream) -> io::Result<()> {
     stream.shutdown().await
 }
 
-impl Identity {
+impl ServerCertificate {
     /// Logs a warning if the certificate expires soon, or has expired.
     fn remind(&self) {
         let Some(validity) = self.validity else { return };
@@ -189,7 +189,7 @@ pub(crate) fn validity_of(certificate: &CertificateDer<'_>) -> Option<Validity> 
     Some(Validity { from: limit(0).unwrap_or(0), until: limit(u64::MAX)? })
 }
 
-fn of_files(contents: &[Content]) -> Result<Identity, FileError> {
+fn of_files(contents: &[Content]) -> Result<ServerCertificate, FileError> {
     let [certificate, key] = contents else { unreachable!("a certificate and its key") };
     let chain: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&certificate.bytes).collect();
     let chain = chain
@@ -209,7 +209,11 @@ fn of_files(contents: &[Content]) -> Result<Identity, FileError> {
         FileError::new(&key.path, format_args!("not with the certificate {certificate}: {why}"))
     })?;
     config.alpn_protocols = vec![ALPN.to_vec()];
-    Ok(Identity { config: Arc::new(config), certificate: certificate.path.clone(), validity })
+    Ok(ServerCertificate {
+        config: Arc::new(config),
+        certificate: certificate.path.clone(),
+        validity,
+    })
 }
 
 #[cfg(test)]

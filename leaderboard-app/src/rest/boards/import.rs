@@ -72,7 +72,7 @@ struct RefusedRow {
 
 /// The refused rows.
 #[derive(Default)]
-struct Refused {
+struct RefusedRows {
     /// The number of all.
     count: usize,
     /// The first ones of the file, at most [`LISTED_MAX`].
@@ -100,7 +100,7 @@ pub(super) async fn import(api: Arc<Api>, request: Request) -> Result<Response, 
     let file = request::read_body(&head.headers, body, writing.deadline).await?;
     let _slot = slot()?;
     let (mut rows, bad) = read(&file, hints)?;
-    let mut refused = Refused::default();
+    let mut refused = RefusedRows::default();
     let player = |row: &Row| Player::new(&row.player).expect("the reader has checked it");
     let players = rows.iter().map(player).collect();
     let mut players = names::for_scores(&api, writing.deadline, players).await?.into_iter();
@@ -116,7 +116,7 @@ pub(super) async fn import(api: Arc<Api>, request: Request) -> Result<Response, 
     });
     let bad = bad.and(refused);
     let has_key = request::idempotency_key(&head.headers)?.is_some();
-    let mut refused = Refused::default();
+    let mut refused = RefusedRows::default();
     let mut counted = 0;
     let mut last = None;
     for (part, rows) in rows.chunks(SCORES_MAX).enumerate() {
@@ -147,7 +147,7 @@ pub(super) async fn import(api: Arc<Api>, request: Request) -> Result<Response, 
         }
         last = Some(decided);
     }
-    let Refused { count, listed } = bad.and(refused);
+    let RefusedRows { count, listed } = bad.and(refused);
     let imported = Imported { counted, refused: count, rows: listed };
     Ok(last.map_or_else(|| json_response(&imported), |last| last.answer(&imported)))
 }
@@ -175,7 +175,7 @@ fn stopped(problem: Problem, counted: usize, has_key: bool) -> Problem {
 }
 
 /// The good rows and the bad ones.
-fn read(file: &[u8], hints: Hints) -> Result<(Vec<Row>, Refused), Problem> {
+fn read(file: &[u8], hints: Hints) -> Result<(Vec<Row>, RefusedRows), Problem> {
     let unclear = |fault: Fault| {
         // The parameters are called like the options of the command.
         let mut detail = fault.to_string();
@@ -184,7 +184,7 @@ fn read(file: &[u8], hints: Hints) -> Result<(Vec<Row>, Refused), Problem> {
         }
         Problem::refused(Code::UnclearFile, format!("Nothing was added: {detail}."))
     };
-    let (mut rows, mut bad) = (Vec::new(), Refused::default());
+    let (mut rows, mut bad) = (Vec::new(), RefusedRows::default());
     for row in Reader::open(file, hints).map_err(unclear)? {
         match row {
             Ok(row) => rows.push(row),
@@ -209,7 +209,7 @@ fn charset(headers: &HeaderMap) -> Result<Option<String>, Problem> {
     Ok(charset.map(|charset| charset.trim_matches('"').to_owned()))
 }
 
-impl Refused {
+impl RefusedRows {
     /// Adds a row that is after the others in the file.
     fn add(&mut self, row: RefusedRow) {
         self.count += 1;
@@ -315,7 +315,7 @@ mod tests {
         let (rows, bad) = read(file.as_bytes(), Hints::default()).unwrap();
         assert_eq!((rows.len(), bad.count, bad.listed.len()), (1, 2 * LISTED_MAX, LISTED_MAX));
         // The cluster refuses a row between them.
-        let mut refused = Refused::default();
+        let mut refused = RefusedRows::default();
         refused.add(RefusedRow::of(&Row { line: 2, ..rows[0].clone() }, "why"));
         let all = bad.and(refused);
         assert_eq!((all.count, all.listed.len()), (2 * LISTED_MAX + 1, LISTED_MAX));

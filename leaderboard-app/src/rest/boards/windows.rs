@@ -131,7 +131,7 @@ pub(super) async fn ranks(api: Arc<Api>, request: Request) -> Result<Response, P
     looking.answer(&api, &board, window).await
 }
 
-/// `GET /v1/boards/{board}/players/{player}/around`: a player and his neighbours.
+/// `GET /v1/boards/{board}/players/{player}/around`: a player and the neighbours.
 pub(super) async fn around(api: Arc<Api>, mut request: Request) -> Result<Response, Problem> {
     let board = path::board(&request)?;
     let player = path::player(&mut request)?;

@@ -16,7 +16,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 
 use super::delta;
-use super::list::{List, Missing, Wanted};
+use super::list::{List, Missing, Subscription};
 use super::messages::{self, Why};
 
 /// The pause after a step with a change: there are at most ten per second.
@@ -119,7 +119,7 @@ impl Step {
 
 /// A ranking that clients follow, and its newest step.
 pub(super) struct Feed {
-    pub(super) wanted: Wanted,
+    pub(super) wanted: Subscription,
     raft: RaftHandle<Leaderboard>,
     step: watch::Sender<Arc<Step>>,
     /// The last index for which the list is known to be that of the newest step.
@@ -136,7 +136,10 @@ struct CatchUp {
 
 impl Feed {
     /// Starts with the current ranking.
-    pub(super) fn new(wanted: Wanted, raft: RaftHandle<Leaderboard>) -> Result<Self, Missing> {
+    pub(super) fn new(
+        wanted: Subscription,
+        raft: RaftHandle<Leaderboard>,
+    ) -> Result<Self, Missing> {
         let (index, list) = {
             let state = raft.read_stale();
             let (origin, scores) = wanted.find(&state)?;

@@ -11,7 +11,7 @@ use raft_grpc::{LogIndex, Timestamp};
 
 /// The ranking that a client requests.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(super) struct Wanted {
+pub(super) struct Subscription {
     pub(super) board: BoardId,
     /// The season's own name, or an alias of the open one (`day`, `current`, …); `None`: all time.
     pub(super) season: Option<String>,
@@ -20,7 +20,7 @@ pub(super) struct Wanted {
 
 /// The identity of a ranking. A list can be updated only to one with the same origin.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Origin {
+pub(super) struct RankingId {
     /// The entry that made the board.
     pub(super) created: LogIndex,
     pub(super) ranking: Ranking,
@@ -43,9 +43,12 @@ pub(super) enum Missing {
     Season,
 }
 
-impl Wanted {
+impl Subscription {
     /// Finds the ranking in this state.
-    pub(super) fn find<'a>(&self, state: &'a Leaderboard) -> Result<(Origin, Scores<'a>), Missing> {
+    pub(super) fn find<'a>(
+        &self,
+        state: &'a Leaderboard,
+    ) -> Result<(RankingId, Scores<'a>), Missing> {
         let board: Board<'a> = state.board(&self.board).ok_or(Missing::Board)?;
         let (season, scores) = match &self.season {
             None => (None, board.all_time()),
@@ -56,7 +59,7 @@ impl Wanted {
                 (Some(origin), season.scores())
             }
         };
-        Ok((Origin { created: board.created(), ranking: board.rules().ranking, season }, scores))
+        Ok((RankingId { created: board.created(), ranking: board.rules().ranking, season }, scores))
     }
 }
 
@@ -71,13 +74,13 @@ pub(super) struct ListedPlayer {
 /// The first rows of a ranking.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct List {
-    pub(super) origin: Origin,
+    pub(super) origin: RankingId,
     pub(super) lines: Vec<ListedPlayer>,
 }
 
 impl List {
     /// The first `rows` of these scores.
-    pub(super) fn of(origin: Origin, scores: Scores<'_>, rows: usize) -> Self {
+    pub(super) fn of(origin: RankingId, scores: Scores<'_>, rows: usize) -> Self {
         let lines = scores.rows_at(0).take(rows).map(|row| ListedPlayer {
             rank: row.rank,
             player: Arc::from(row.player),

@@ -6,10 +6,10 @@ use raft_grpc::{LogIndex, NodeId};
 use serde::Serialize;
 
 use super::delta::Delta;
-use super::list::{List, ListedPlayer, Missing, Origin};
+use super::list::{List, ListedPlayer, Missing, RankingId};
 
 #[derive(Serialize)]
-struct Snapshot<'a> {
+struct SnapshotEvent<'a> {
     index: u64,
     season: &'a str,
     ended: bool,
@@ -31,7 +31,7 @@ pub(super) fn snapshot<'a>(index: LogIndex, list: &'a List) -> Vec<u8> {
         Row { rank: *rank, player, score: place.score.get() }
     };
     let season = list.origin.season.as_ref();
-    let what = Snapshot {
+    let what = SnapshotEvent {
         index: index.0,
         season: season.map_or("all", |season| &season.name),
         ended: season.is_some_and(|season| !season.is_open),
@@ -82,7 +82,7 @@ pub(super) enum Why {
 
 impl Why {
     /// Why a list of the first ranking cannot be updated to one of the second.
-    pub(super) fn from_to(before: &Origin, after: &Origin) -> Self {
+    pub(super) fn from_to(before: &RankingId, after: &RankingId) -> Self {
         match (before.created, before.ranking) == (after.created, after.ranking) {
             true => Self::SeasonOver,
             false => Self::BoardReplaced,

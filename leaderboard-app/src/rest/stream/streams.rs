@@ -9,7 +9,7 @@ use raft_grpc::RaftHandle;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 
 use super::feed::{Feed, Step};
-use super::list::{Missing, Wanted};
+use super::list::{Missing, Subscription};
 
 /// Rankings are updated at full speed if clients follow fewer than this; with more, less often.
 const FEEDS_AT_FULL_SPEED: usize = 64;
@@ -20,7 +20,7 @@ pub(crate) struct Streams {
     stopping: watch::Receiver<bool>,
     places: Arc<Semaphore>,
     pub(super) places_max: usize,
-    feeds: Mutex<HashMap<Wanted, Arc<Feed>>>,
+    feeds: Mutex<HashMap<Subscription, Arc<Feed>>>,
 }
 
 impl Streams {
@@ -45,7 +45,7 @@ impl Streams {
         Arc::clone(&self.places).try_acquire_owned().ok()
     }
 
-    fn feeds(&self) -> MutexGuard<'_, HashMap<Wanted, Arc<Feed>>> {
+    fn feeds(&self) -> MutexGuard<'_, HashMap<Subscription, Arc<Feed>>> {
         // Every statement leaves the map complete.
         self.feeds.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -53,7 +53,7 @@ impl Streams {
     /// Follows a ranking. All its followers share one feed.
     pub(super) fn follow(
         self: &Arc<Self>,
-        wanted: Wanted,
+        wanted: Subscription,
     ) -> Result<(Arc<Feed>, watch::Receiver<Arc<Step>>), Missing> {
         let mut feeds = self.feeds();
         // A feed that has ended will be removed in a moment.
@@ -63,7 +63,7 @@ impl Streams {
         let feed = Arc::new(Feed::new(wanted.clone(), self.raft.clone())?);
         let steps = feed.steps();
         feeds.insert(wanted, Arc::clone(&feed));
-        tokio::spawn(Life { streams: Arc::clone(self), feed: Arc::clone(&feed) }.run());
+        tokio::spawn(RunningFeed { streams: Arc::clone(self), feed: Arc::clone(&feed) }.run());
         Ok((feed, steps))
     }
 
@@ -85,12 +85,12 @@ impl Streams {
 }
 
 /// A running feed. However it ends, its followers are informed.
-struct Life {
+struct RunningFeed {
     streams: Arc<Streams>,
     feed: Arc<Feed>,
 }
 
-impl Life {
+impl RunningFeed {
     async fn run(self) {
         let Self { streams, feed } = &self;
         let mut stopping = streams.stopping.clone();
@@ -105,7 +105,7 @@ impl Life {
     }
 }
 
-impl Drop for Life {
+impl Drop for RunningFeed {
     fn drop(&mut self) {
         self.streams.forget(&self.feed, false);
         self.feed.end(Bytes::new());

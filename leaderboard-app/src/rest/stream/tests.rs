@@ -68,8 +68,8 @@ impl Node {
     }
 }
 
-fn wanted() -> Wanted {
-    Wanted { board: BoardId::default(), season: None, rows: 100 }
+fn wanted() -> Subscription {
+    Subscription { board: BoardId::default(), season: None, rows: 100 }
 }
 
 /// The next message; `None` at the end.
@@ -112,7 +112,10 @@ async fn who_is_slow_is_told_all_at_once_and_who_is_not_shares() {
     // More changes than the node remembers.
     for round in 1..=66 {
         let scores: Vec<_> = (0..SCORES_MAX).map(|at| (format!("p{at}"), round)).collect();
-        feed.reflects(node.submit(&scores).await).await;
+        let index = node.submit(&scores).await;
+        if round % 11 == 0 {
+            feed.reflects(index).await;
+        }
     }
     let late = next(&mut slow).await.unwrap();
     let (resync, snapshot) =
@@ -152,7 +155,7 @@ async fn who_comes_from_elsewhere_has_what_was_then() {
         let data = data(&message);
         assert_eq!((&data["gone"], &data["rows"][0]["player"]), (&named.into(), &"b".into()));
     }
-    assert_eq!(feed.message_for(Resume::Elsewhere(step.index), &step), None, "he has it");
+    assert_eq!(feed.message_for(Resume::Elsewhere(step.index), &step), None, "the client has it");
     let useless = feed.message_for(Resume::Impossible, &step).unwrap();
     assert_eq!(name(&useless), "event: resync");
     node.cluster.shutdown().await.unwrap();

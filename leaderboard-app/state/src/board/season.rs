@@ -15,7 +15,7 @@ use crate::types::BoardId;
 pub enum SeasonKind {
     /// A day, week or month of the calendar.
     Calendar(Window),
-    /// An operator begins the season with its name; it ends when he names another one or none.
+    /// An operator begins the season with its name; it ends when the rules name another or none.
     Named,
 }
 

@@ -126,7 +126,7 @@ fn a_refused_change_of_a_player_is_decided_anew() {
     );
 }
 
-/// A snapshot does not tell who was removed before it, and this node's disk may have his name.
+/// A snapshot does not tell who was removed before it, and this node's disk may have the name.
 #[test]
 fn a_restored_snapshot_counts_as_a_removal() {
     let mut leaderboard = Leaderboard::default();

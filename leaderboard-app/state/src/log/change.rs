@@ -121,7 +121,7 @@ pub enum Change<'a> {
         /// The new score.
         score: Submission<'a>,
     },
-    /// Gives a player another name on all boards. His places and scores stay.
+    /// Gives a player another name on all boards. Places and scores stay.
     RenamePlayer {
         /// The name before.
         player: &'a str,
@@ -262,7 +262,7 @@ impl<'a> Change<'a> {
     /// # Errors
     /// For bytes of a newer version, and for any that no version wrote. Never panics.
     pub fn decode(bytes: &'a [u8]) -> Result<(Option<Asked<'a>>, Self), DecodeError> {
-        Wanted::read(bytes).map(|Wanted { asked, change, .. }| (asked, change))
+        ChangeCommand::read(bytes).map(|ChangeCommand { asked, change, .. }| (asked, change))
     }
 
     fn read(kind: u8, reader: &mut Reader<'a>) -> Result<Self, DecodeError> {
@@ -311,7 +311,7 @@ impl<'a> Change<'a> {
 
 /// A change with everything that the command says about it.
 #[derive(Debug)]
-pub(crate) struct Wanted<'a> {
+pub(crate) struct ChangeCommand<'a> {
     pub(crate) asked: Option<Asked<'a>>,
     pub(crate) condition: Condition,
     pub(crate) change: Change<'a>,
@@ -319,7 +319,7 @@ pub(crate) struct Wanted<'a> {
     pub(crate) is_v1: bool,
 }
 
-impl<'a> Wanted<'a> {
+impl<'a> ChangeCommand<'a> {
     /// Like [`Change::decode`].
     pub(crate) fn read(bytes: &'a [u8]) -> Result<Self, DecodeError> {
         let mut reader = Reader(bytes);

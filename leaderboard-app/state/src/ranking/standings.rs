@@ -110,7 +110,7 @@ impl Standings {
         self.index.len() as u64
     }
 
-    /// The place of a player, if he has one.
+    /// The place of a player, if there is one.
     pub(crate) fn place(&self, player: u32) -> Option<Place> {
         self.places.get(player).copied().filter(|place| place.exists())
     }
@@ -139,7 +139,7 @@ impl Standings {
         self.index.prefetch(&keys.collect::<Vec<_>>());
     }
 
-    /// Changes the score of a player, and returns his rank.
+    /// Changes the score of a player, and returns the rank.
     pub(crate) fn put(&mut self, player: u32, name: &str, score: Score, by: LogIndex) -> u64 {
         let now = Place { score, seq: self.seq + 1 };
         let before = std::mem::replace(self.places.get_mut(player), now);
@@ -158,7 +158,7 @@ impl Standings {
         self.rank_at(position as u64, score)
     }
 
-    /// Removes a player. Returns false if he was not there.
+    /// Removes a player. Returns false if there is none.
     pub(crate) fn remove(&mut self, player: u32, name: &str, by: LogIndex) -> bool {
         let Some(before) = self.place(player) else { return false };
         *self.places.get_mut(player) = Place::default();
@@ -251,7 +251,7 @@ impl Standings {
         }
     }
 
-    /// The rank of a player with this score and `position` players before him.
+    /// The rank of a player with this score and `position` players ahead.
     fn rank_at(&self, position: u64, score: Score) -> u64 {
         1 + match self.ranking {
             Ranking::Ordinal => position,
@@ -314,7 +314,7 @@ impl Standings {
     /// back to it. The time depends on the number of changes since and of `rows`, not on the number
     /// of players.
     pub(crate) fn top_at(&self, index: LogIndex, rows: usize) -> Option<Vec<Key>> {
-        // Changes come from the newest to the oldest, so the oldest change of a player sets his
+        // Changes come from the newest to the oldest, so the oldest change of a player sets the
         // earlier place.
         let mut moved = HashMap::new();
         for change in self.history.since(index)? {
@@ -422,7 +422,7 @@ impl<'a> Scores<'a> {
         self.len() == 0
     }
 
-    /// The line of a player, if he has one. O(log n).
+    /// The line of a player, if there is one. O(log n).
     #[must_use]
     pub fn row_of(self, player: &Player) -> Option<Row<'a>> {
         let number = self.names.number_of(player.as_str())?;
@@ -441,7 +441,7 @@ impl<'a> Scores<'a> {
     }
 
     /// All lines in order that stand strictly after a place, even if no player stands there now. A
-    /// cursor needs this, because the player may leave his place. O(log n) to start.
+    /// cursor needs this, because the player may leave that place. O(log n) to start.
     pub fn rows_after(self, place: Place) -> impl Iterator<Item = Row<'a>> {
         self.rows_at(self.position_of(place).1)
     }

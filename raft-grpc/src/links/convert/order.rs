@@ -6,50 +6,50 @@ use super::{Malformed, node};
 use crate::links::wire;
 use crate::links::wire::order_reply::{self, Outcome, Reason, Refusal};
 use crate::links::wire::order_request::{AddMember, Order, SetVoters, TransferLeadership};
-use crate::orders::{Done, Edit, Lag, OrderError, Wanted};
+use crate::orders::{Done, Edit, Lag, LeaderOrder, OrderError};
 
 /// The maximum length of a refusal's text.
 const TEXT_BYTES_MAX: usize = 300;
 
 /// Encodes a request for the leader.
-pub(crate) fn order_to_wire(wanted: &Wanted) -> Order {
+pub(crate) fn order_to_wire(wanted: &LeaderOrder) -> Order {
     match wanted {
-        Wanted::Change(Edit::AddLearner { id, address, note }) => {
+        LeaderOrder::Change(Edit::AddLearner { id, address, note }) => {
             let (address, note) = (address.clone(), note.clone());
             let member = wire::Member { node: id.get(), address, note, version: 0 };
             Order::AddMember(AddMember { member: Some(member) })
         }
-        Wanted::Change(Edit::Promote(id)) => Order::Promote(id.get()),
-        Wanted::Change(Edit::Remove(id)) => Order::RemoveMember(id.get()),
-        Wanted::Change(Edit::SetVoters(ids)) => {
+        LeaderOrder::Change(Edit::Promote(id)) => Order::Promote(id.get()),
+        LeaderOrder::Change(Edit::Remove(id)) => Order::RemoveMember(id.get()),
+        LeaderOrder::Change(Edit::SetVoters(ids)) => {
             Order::SetVoters(SetVoters { nodes: ids.iter().map(|id| id.get()).collect() })
         }
-        Wanted::Transfer(to) => {
+        LeaderOrder::Transfer(to) => {
             Order::TransferLeadership(TransferLeadership { to: to.map(NodeId::get) })
         }
     }
 }
 
 /// Decodes a forwarded request. The leader checks the address later.
-pub(crate) fn order_from_wire(order: Option<Order>) -> Result<Wanted, Malformed> {
+pub(crate) fn order_from_wire(order: Option<Order>) -> Result<LeaderOrder, Malformed> {
     Ok(match order.ok_or(Malformed::Missing("OrderRequest.order"))? {
         Order::AddMember(AddMember { member }) => {
             let member = member.ok_or(Malformed::Missing("AddMember.member"))?;
             let wire::Member { node: number, address, note, version: _ } = member;
             let id = node(number, "AddMember.member")?;
-            Wanted::Change(Edit::AddLearner { id, address, note })
+            LeaderOrder::Change(Edit::AddLearner { id, address, note })
         }
-        Order::Promote(id) => Wanted::Change(Edit::Promote(node(id, "OrderRequest.promote")?)),
+        Order::Promote(id) => LeaderOrder::Change(Edit::Promote(node(id, "OrderRequest.promote")?)),
         Order::RemoveMember(id) => {
-            Wanted::Change(Edit::Remove(node(id, "OrderRequest.remove_member")?))
+            LeaderOrder::Change(Edit::Remove(node(id, "OrderRequest.remove_member")?))
         }
         Order::SetVoters(SetVoters { nodes }) => {
             let ids = nodes.into_iter().map(|id| node(id, "SetVoters.nodes"));
-            Wanted::Change(Edit::SetVoters(ids.collect::<Result<_, _>>()?))
+            LeaderOrder::Change(Edit::SetVoters(ids.collect::<Result<_, _>>()?))
         }
         Order::TransferLeadership(TransferLeadership { to }) => {
             let to = to.map(|id| node(id, "TransferLeadership.to")).transpose()?;
-            Wanted::Transfer(to)
+            LeaderOrder::Transfer(to)
         }
     })
 }
@@ -212,12 +212,12 @@ mod tests {
     fn every_order_reaches_the_leader() {
         let (address, note) = ("there:1".to_owned(), "a note".to_owned());
         for wanted in [
-            Wanted::Change(Edit::AddLearner { id: id(4), address, note }),
-            Wanted::Change(Edit::Promote(id(4))),
-            Wanted::Change(Edit::Remove(id(1))),
-            Wanted::Change(Edit::SetVoters(vec![id(2), id(4)])),
-            Wanted::Transfer(None),
-            Wanted::Transfer(Some(id(2))),
+            LeaderOrder::Change(Edit::AddLearner { id: id(4), address, note }),
+            LeaderOrder::Change(Edit::Promote(id(4))),
+            LeaderOrder::Change(Edit::Remove(id(1))),
+            LeaderOrder::Change(Edit::SetVoters(vec![id(2), id(4)])),
+            LeaderOrder::Transfer(None),
+            LeaderOrder::Transfer(Some(id(2))),
         ] {
             assert_eq!(order_from_wire(Some(order_to_wire(&wanted))), Ok(wanted));
         }

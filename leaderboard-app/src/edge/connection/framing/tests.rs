@@ -7,7 +7,7 @@ use proptest::prelude::*;
 use super::*;
 
 /// The bytes that pass from these pieces, and the refusal.
-fn pass(pieces: Vec<Vec<u8>>) -> (io::Result<Vec<u8>>, Option<Refusal>) {
+fn pass(pieces: Vec<Vec<u8>>) -> (io::Result<Vec<u8>>, Option<FramingError>) {
     let mut gate = Gate::new(1024);
     let mut passed = Vec::new();
     for piece in pieces {
@@ -25,7 +25,7 @@ fn pass(pieces: Vec<Vec<u8>>) -> (io::Result<Vec<u8>>, Option<Refusal>) {
     (Ok(passed), gate.refusal())
 }
 
-fn refused(bytes: &str) -> Option<Refusal> {
+fn refused(bytes: &str) -> Option<FramingError> {
     let (passed, refusal) = pass(vec![bytes.as_bytes().to_vec()]);
     if refusal.is_some() {
         assert!(passed.unwrap().ends_with(REFUSED_REQUEST), "{bytes:?}");
@@ -38,57 +38,57 @@ fn a_doubtful_head_is_refused_by_name() {
     let with = |headers: &str| refused(&format!("POST / HTTP/1.1\r\nHost: a\r\n{headers}\r\n\r\n"));
     assert_eq!(with("Content-Length: 0"), None);
     for (headers, refusal) in [
-        ("Content-Length: 5\r\nContent-Length: 6", Refusal::RepeatedContentLength),
-        ("Content-Length: 5\r\nContent-Length: 5", Refusal::RepeatedContentLength),
-        ("Content-Length: 5, 5", Refusal::InvalidContentLength),
-        ("Content-Length: +5", Refusal::InvalidContentLength),
-        ("Content-Length: -5", Refusal::InvalidContentLength),
-        ("Content-Length: 0x5", Refusal::InvalidContentLength),
-        ("Content-Length:", Refusal::InvalidContentLength),
-        ("Content-Length: 99999999999999999999", Refusal::InvalidContentLength),
-        ("Content-Length: 5\r\nTransfer-Encoding: chunked", Refusal::TwoFramings),
-        ("Transfer-Encoding: chunked\r\nContent-Length: 5", Refusal::TwoFramings),
-        ("Transfer-Encoding: chunked\r\ncontent-length: 0", Refusal::TwoFramings),
-        ("Transfer-Encoding: gzip, chunked", Refusal::UnknownTransferEncoding),
-        ("Transfer-Encoding: identity", Refusal::UnknownTransferEncoding),
-        ("Transfer-Encoding: xchunked", Refusal::UnknownTransferEncoding),
+        ("Content-Length: 5\r\nContent-Length: 6", FramingError::RepeatedContentLength),
+        ("Content-Length: 5\r\nContent-Length: 5", FramingError::RepeatedContentLength),
+        ("Content-Length: 5, 5", FramingError::InvalidContentLength),
+        ("Content-Length: +5", FramingError::InvalidContentLength),
+        ("Content-Length: -5", FramingError::InvalidContentLength),
+        ("Content-Length: 0x5", FramingError::InvalidContentLength),
+        ("Content-Length:", FramingError::InvalidContentLength),
+        ("Content-Length: 99999999999999999999", FramingError::InvalidContentLength),
+        ("Content-Length: 5\r\nTransfer-Encoding: chunked", FramingError::TwoFramings),
+        ("Transfer-Encoding: chunked\r\nContent-Length: 5", FramingError::TwoFramings),
+        ("Transfer-Encoding: chunked\r\ncontent-length: 0", FramingError::TwoFramings),
+        ("Transfer-Encoding: gzip, chunked", FramingError::UnknownTransferEncoding),
+        ("Transfer-Encoding: identity", FramingError::UnknownTransferEncoding),
+        ("Transfer-Encoding: xchunked", FramingError::UnknownTransferEncoding),
         (
             "Transfer-Encoding: chunked\r\nTransfer-Encoding: chunked",
-            Refusal::UnknownTransferEncoding,
+            FramingError::UnknownTransferEncoding,
         ),
-        ("Transfer-Encoding:\x0bchunked", Refusal::UnknownTransferEncoding),
-        ("Transfer-Encoding : chunked", Refusal::HeaderWithoutName),
-        ("Content-Length : 5", Refusal::HeaderWithoutName),
-        (": 5", Refusal::HeaderWithoutName),
-        ("no colon", Refusal::HeaderWithoutName),
-        ("X-Long: one\r\n two", Refusal::FoldedHeader),
-        ("X-Long: one\r\n\tTransfer-Encoding: chunked", Refusal::FoldedHeader),
-        ("X: one\nContent-Length: 5", Refusal::BareLineEnd),
-        ("X: one\rContent-Length: 5", Refusal::BareLineEnd),
-        ("X: one\r\r\nY: two", Refusal::BareLineEnd),
-        ("X: \0", Refusal::ForbiddenByte),
-        ("host: b", Refusal::NotOneHost),
-        ("Connection: close, Idempotency-Key", Refusal::HidesHeader),
-        ("Connection: close\r\nconnection:\tx-forwarded-for ,x", Refusal::HidesHeader),
+        ("Transfer-Encoding:\x0bchunked", FramingError::UnknownTransferEncoding),
+        ("Transfer-Encoding : chunked", FramingError::HeaderWithoutName),
+        ("Content-Length : 5", FramingError::HeaderWithoutName),
+        (": 5", FramingError::HeaderWithoutName),
+        ("no colon", FramingError::HeaderWithoutName),
+        ("X-Long: one\r\n two", FramingError::FoldedHeader),
+        ("X-Long: one\r\n\tTransfer-Encoding: chunked", FramingError::FoldedHeader),
+        ("X: one\nContent-Length: 5", FramingError::BareLineEnd),
+        ("X: one\rContent-Length: 5", FramingError::BareLineEnd),
+        ("X: one\r\r\nY: two", FramingError::BareLineEnd),
+        ("X: \0", FramingError::ForbiddenByte),
+        ("host: b", FramingError::NotOneHost),
+        ("Connection: close, Idempotency-Key", FramingError::HidesHeader),
+        ("Connection: close\r\nconnection:\tx-forwarded-for ,x", FramingError::HidesHeader),
     ] {
         assert_eq!(with(headers), Some(refusal), "{headers:?}");
     }
-    assert_eq!(with(&"a: b\r\n".repeat(100)), Some(Refusal::TooManyHeaders));
+    assert_eq!(with(&"a: b\r\n".repeat(100)), Some(FramingError::TooManyHeaders));
     let host = |host: &str| refused(&format!("GET / HTTP/1.1\r\nHost: {host}\r\n\r\n"));
     for valid in ["", "a", "a_b.example:80", "[::1]:80", "127.0.0.1"] {
         assert_eq!(host(valid), None, "{valid}");
     }
     for invalid in ["a b", "a/b", "u@a", "a:b", "a,b:1:2", "<a>"] {
-        assert_eq!(host(invalid), Some(Refusal::InvalidHost), "{invalid}");
+        assert_eq!(host(invalid), Some(FramingError::InvalidHost), "{invalid}");
     }
-    assert_eq!(refused("GET / HTTP/1.1\nHost: a\n\n"), Some(Refusal::BareLineEnd));
-    assert_eq!(refused("\nGET / HTTP/1.1\r\nHost: a\r\n\r\n"), Some(Refusal::BareLineEnd));
-    assert_eq!(refused("GET / HTTP/1.1\r\n\r\n"), Some(Refusal::NotOneHost));
+    assert_eq!(refused("GET / HTTP/1.1\nHost: a\n\n"), Some(FramingError::BareLineEnd));
+    assert_eq!(refused("\nGET / HTTP/1.1\r\nHost: a\r\n\r\n"), Some(FramingError::BareLineEnd));
+    assert_eq!(refused("GET / HTTP/1.1\r\n\r\n"), Some(FramingError::NotOneHost));
     assert_eq!(refused("GET / HTTP/1.0\r\n\r\n"), None);
     let old = "POST / HTTP/1.0\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\r\n";
-    assert_eq!(refused(old), Some(Refusal::ChunkedInOldVersion));
+    assert_eq!(refused(old), Some(FramingError::ChunkedInOldVersion));
     let long = format!("GET /{} HTTP/1.1\r\nHost: a\r\n\r\n", "x".repeat(1024));
-    assert_eq!(refused(&long), Some(Refusal::HeadTooLarge));
+    assert_eq!(refused(&long), Some(FramingError::HeadTooLarge));
 }
 
 #[test]
@@ -97,7 +97,7 @@ fn nothing_passes_behind_a_refusal() {
     let bad = "POST /bad HTTP/1.1\r\nContent-Length: 1\r\nContent-Length: 2\r\n\r\nx";
     let smuggled = "GET /smuggled HTTP/1.1\r\nHost: a\r\n\r\n";
     let (passed, refusal) = pass(vec![format!("{first}{bad}{smuggled}").into(), smuggled.into()]);
-    assert_eq!(refusal, Some(Refusal::RepeatedContentLength));
+    assert_eq!(refusal, Some(FramingError::RepeatedContentLength));
     assert_eq!(passed.unwrap(), [first.as_bytes(), REFUSED_REQUEST].concat());
 }
 

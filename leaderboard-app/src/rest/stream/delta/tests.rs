@@ -10,7 +10,7 @@ use raft_grpc::{LogIndex, LogPosition, Term, Timestamp};
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::super::list::{List, Wanted};
+use super::super::list::{List, Subscription};
 use super::super::messages;
 use super::*;
 
@@ -78,7 +78,7 @@ proptest! {
         before in steps(),
         after in steps(),
     ) {
-        let wanted = Wanted { board: BoardId::new("b").unwrap(), season: None, rows: size };
+        let wanted = Subscription { board: BoardId::new("b").unwrap(), season: None, rows: size };
         let mut state = Leaderboard::default();
         let (operator, ranking) = (Some(Operator::Latest), Some(ranking));
         let rules = RulesChange { operator, ranking, ..RulesChange::default() };
@@ -124,7 +124,7 @@ fn who_enters_at_the_top_is_told_in_one_line() {
     let mut submit = |index: u64, player: &str, score| {
         let scores = vec![Submission { player, score: Score::new(score).unwrap(), metadata: None }];
         apply(&mut state, index, &Change::Submit { board: "default", season: None, scores });
-        let wanted = Wanted { board: BoardId::default(), season: None, rows: 100 };
+        let wanted = Subscription { board: BoardId::default(), season: None, rows: 100 };
         let (origin, scores) = wanted.find(&state).unwrap();
         List::of(origin, scores, 100)
     };

@@ -111,7 +111,7 @@ proptest! {
         let second = change.change().encode_v2(Some(&key), &condition);
         prop_assert!(crate::log::command::is_known(&second));
         prop_assert!(!crate::log::command::is_vote(&second));
-        let (first, second) = (Wanted::read(&first).unwrap(), Wanted::read(&second).unwrap());
+        let (first, second) = (ChangeCommand::read(&first).unwrap(), ChangeCommand::read(&second).unwrap());
         prop_assert_eq!(first.asked, second.asked);
         prop_assert_eq!(first.change, second.change);
         prop_assert_eq!((first.condition, second.condition), (Condition::Always, condition));

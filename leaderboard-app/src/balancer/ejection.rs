@@ -36,7 +36,7 @@ pub(super) enum Availability {
 
 /// The state of one node.
 #[derive(Clone, Debug)]
-pub(super) struct Standing {
+pub(super) struct Health {
     pub(super) place: Availability,
     /// When the node last came in or went out.
     pub(super) since: Instant,
@@ -51,7 +51,7 @@ pub(super) struct Standing {
 
 /// The effect of an answered probe.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Change {
+pub(super) enum Transition {
     Nothing,
     /// The node is in again, after it was out for this time.
     Back(Duration),
@@ -59,7 +59,7 @@ pub(super) enum Change {
     Rests(Duration),
 }
 
-impl Standing {
+impl Health {
     /// A new node counts as healthy: the first request will find out.
     pub(super) fn new(now: Instant) -> Self {
         let (place, since, rests_until) = (Availability::In, now, now);
@@ -94,18 +94,18 @@ impl Standing {
 
     /// Records an answered probe. Only this brings a node back: an answer to a request may be the
     /// refusal of a node that is not ready. `last_error` stays, for status.
-    pub(super) fn probe_answered(&mut self, now: Instant) -> Change {
+    pub(super) fn probe_answered(&mut self, now: Instant) -> Transition {
         let left = self.rests_until.saturating_duration_since(now);
         match self.place {
-            Availability::In => Change::Nothing,
-            Availability::Resting if !left.is_zero() => Change::Nothing,
+            Availability::In => Transition::Nothing,
+            Availability::Resting if !left.is_zero() => Transition::Nothing,
             Availability::Down if !left.is_zero() => {
                 self.place = Availability::Resting;
-                Change::Rests(left)
+                Transition::Rests(left)
             }
             Availability::Resting | Availability::Down => {
                 self.place = Availability::In;
-                Change::Back(now - std::mem::replace(&mut self.since, now))
+                Transition::Back(now - std::mem::replace(&mut self.since, now))
             }
         }
     }
@@ -148,11 +148,11 @@ mod tests {
     #[test]
     fn the_first_failure_takes_it_out_and_the_next_probe_brings_it_back() {
         let start = Instant::now();
-        let mut node = Standing::new(start);
-        assert_eq!(node.probe_answered(start), Change::Nothing);
+        let mut node = Health::new(start);
+        assert_eq!(node.probe_answered(start), Transition::Nothing);
         assert!(node.request_failed(start + SECOND, "broke"));
         assert!(!node.request_failed(start + SECOND, "broke too"), "it is out already");
-        assert_eq!(node.probe_answered(start + 3 * SECOND), Change::Back(2 * SECOND));
+        assert_eq!(node.probe_answered(start + 3 * SECOND), Transition::Back(2 * SECOND));
         assert_eq!((node.place, node.ejections), (Availability::In, 1));
         assert!(node.is_back_since(start + 2 * SECOND) && !node.is_back_since(start + 4 * SECOND));
         assert_eq!(node.last_error.as_deref(), Some("broke too"));
@@ -161,7 +161,7 @@ mod tests {
     #[test]
     fn a_share_grows_after_a_return() {
         let start = Instant::now();
-        let mut node = Standing::new(start);
+        let mut node = Health::new(start);
         let slow_start = 5 * SECOND;
         assert_eq!(node.share(start, slow_start), WHOLE, "nobody has said that it was out");
         node.probe_failed(start, "refused");
@@ -174,16 +174,16 @@ mod tests {
     #[test]
     fn who_fails_again_and_again_rests_longer_each_time() {
         let mut now = Instant::now();
-        let mut node = Standing::new(now);
+        let mut node = Health::new(now);
         let mut rests = Vec::new();
         for _ in 0..8 {
             node.request_failed(now, "no answer");
             let change = node.probe_answered(now);
-            if let Change::Rests(rest) = change {
+            if let Transition::Rests(rest) = change {
                 assert_eq!(node.place, Availability::Resting);
-                assert_eq!(node.probe_answered(now + rest / 2), Change::Nothing);
+                assert_eq!(node.probe_answered(now + rest / 2), Transition::Nothing);
                 now += rest;
-                assert_eq!(node.probe_answered(now), Change::Back(rest));
+                assert_eq!(node.probe_answered(now), Transition::Back(rest));
                 rests.push(rest.as_secs());
             }
         }
@@ -191,10 +191,10 @@ mod tests {
         // Failed probes are right about the node: it may return with the next one that it answers.
         node.request_failed(now, "no answer");
         node.probe_failed(now, "refused");
-        assert_eq!(node.probe_answered(now), Change::Back(Duration::ZERO));
+        assert_eq!(node.probe_answered(now), Transition::Back(Duration::ZERO));
         // The same holds after a long time without a failure.
         now += RELAPSE_WITHIN;
         node.request_failed(now, "no answer");
-        assert_eq!(node.probe_answered(now), Change::Back(Duration::ZERO));
+        assert_eq!(node.probe_answered(now), Transition::Back(Duration::ZERO));
     }
 }
