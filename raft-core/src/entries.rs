@@ -12,7 +12,8 @@ use crate::entry::Entry;
 /// whole run stays in memory as long as any part of it is in use.
 #[derive(Clone, Default)]
 pub struct Entries {
-    shared: Arc<[Entry]>,
+    /// `None` in heartbeats, which then touch no reference count.
+    shared: Option<Arc<[Entry]>>,
     start: usize,
     end: usize,
 }
@@ -28,20 +29,26 @@ impl Entries {
         let shared = self.shared.clone();
         Self { shared, start: self.start + range.start, end: self.start + range.end }
     }
+
+    /// The run without its first `count` entries.
+    pub(crate) fn skip(self, count: usize) -> Self {
+        Self { start: self.end.min(self.start + count), ..self }
+    }
 }
 
 impl Deref for Entries {
     type Target = [Entry];
 
+    #[inline]
     fn deref(&self) -> &[Entry] {
-        &self.shared[self.start..self.end]
+        self.shared.as_ref().map_or(&[], |shared| &shared[self.start..self.end])
     }
 }
 
 impl From<Arc<[Entry]>> for Entries {
     fn from(shared: Arc<[Entry]>) -> Self {
         let end = shared.len();
-        Self { shared, start: 0, end }
+        Self { shared: Some(shared), start: 0, end }
     }
 }
 

@@ -183,11 +183,19 @@ impl Log {
 
     /// Appends the entry that follows on the last one.
     pub(crate) fn append(&mut self, entry: Entry) {
-        debug_assert_eq!(entry.index, self.last.index.next());
-        debug_assert!(entry.term >= self.last.term);
-        self.last = entry.position();
-        self.open_bytes += entry.size_bytes();
-        self.open.push(entry);
+        self.extend([entry]);
+    }
+
+    /// Appends entries that are not shared yet.
+    pub(crate) fn extend(&mut self, entries: impl IntoIterator<Item = Entry>) {
+        let known = self.open.len();
+        self.open.extend(entries);
+        for entry in &self.open[known..] {
+            debug_assert_eq!(entry.index, self.last.index.next());
+            debug_assert!(entry.term >= self.last.term);
+            self.last = entry.position();
+            self.open_bytes += entry.size_bytes();
+        }
     }
 
     /// Appends the entries that follow on the last one.
@@ -321,6 +329,9 @@ impl Log {
     /// The entries from `from` to `to`, as many as fit into `bytes_max`, but at least one if there
     /// is one. They come as one run, copied only if the log has them in several.
     pub(crate) fn share(&self, from: LogIndex, to: LogIndex, bytes_max: u64) -> Entries {
+        if let Some(run) = self.last_run(from, to, bytes_max) {
+            return run.clone();
+        }
         let mut pieces = self.pieces(from, to, bytes_max);
         let Some(first) = pieces.next() else { return Entries::default() };
         match pieces.next() {
@@ -332,6 +343,19 @@ impl Log {
                 all.into()
             }
         }
+    }
+
+    /// The last run, if it is exactly these entries and fits. A node that keeps up needs no other.
+    pub(crate) fn last_run(
+        &self,
+        from: LogIndex,
+        to: LogIndex,
+        bytes_max: u64,
+    ) -> Option<&Entries> {
+        let mut runs = self.runs.iter().rev();
+        let run = runs.next().filter(|run| run.first == from && to == self.sealed())?;
+        let begin = runs.next().map_or(self.base_end, |before| before.end);
+        (run.end - begin <= bytes_max).then_some(&run.entries)
     }
 
     /// As `share`, but run by run, without copying.
@@ -363,6 +387,11 @@ impl Log {
             next = LogIndex(next.0 + count as u64);
             (count > 0).then(|| run.entries.slice(start..start + count))
         })
+    }
+
+    /// Bytes of all entries.
+    pub(crate) fn bytes(&self) -> u64 {
+        self.end() + self.open_bytes - self.base_end
     }
 
     /// Bytes of the entries after `from` up to `to`.

@@ -33,7 +33,7 @@ use crate::log::Log;
 use crate::membership::Membership;
 use crate::message::{Message, QuestionId};
 use crate::output::{
-    ChangeOutcome, Consistency, Output, ProposalOutcome, Proposed, ReadId, ReadOutcome,
+    ChangeOutcome, Consistency, Output, ProposalOutcome, Proposed, ReadId, ReadOutcome, hand_out,
 };
 use crate::progress::Pace;
 use crate::random::Random;
@@ -283,10 +283,10 @@ impl Node {
         if self.snapshots.hand_out_restore(self.log.durable(), output) {
             self.hand_out_committed(&mut output.committed);
         }
-        output.reads.append(&mut self.read_outcomes);
-        output.proposals.append(&mut self.proposal_outcomes);
-        output.changes.append(&mut self.change_outcomes);
-        output.events.append(&mut self.events);
+        hand_out(&mut self.read_outcomes, &mut output.reads);
+        hand_out(&mut self.proposal_outcomes, &mut output.proposals);
+        hand_out(&mut self.change_outcomes, &mut output.changes);
+        hand_out(&mut self.events, &mut output.events);
         self.debug_check_invariants();
     }
 

@@ -10,6 +10,15 @@ use crate::snapshot::{ChunkOrder, Incoming, LogBase, Snapshot};
 use crate::types::{LogIndex, LogPosition};
 use crate::write::Write;
 
+/// Moves items to the end of a buffer of the [`Output`]. Mostly there are none, and `append` would
+/// call `memcpy` even then.
+#[inline]
+pub(crate) fn hand_out<T>(items: &mut Vec<T>, to: &mut Vec<T>) {
+    if !items.is_empty() {
+        to.append(items);
+    }
+}
+
 /// All work for the caller, filled by [`Node::poll`](crate::Node::poll). Keep one and reuse it: its
 /// buffers keep their capacity. Take each field (destructure without `..`, so that you do not miss
 /// a new one).

@@ -146,6 +146,10 @@ impl Node {
         let waiting = self.log.bytes_between(self.applied, self.handed_out);
         let room = self.config.unapplied_bytes_max.saturating_sub(waiting);
         let from = self.handed_out.next();
+        if let Some(run) = self.log.last_run(from, self.commit_index, room) {
+            self.handed_out = self.commit_index;
+            return out.push(run.clone());
+        }
         let next = self.log.get(from).map_or(0, Entry::size_bytes);
         // If nothing waits, one entry always goes out, however large.
         if next > room && waiting > 0 {

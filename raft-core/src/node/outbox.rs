@@ -15,6 +15,7 @@ use super::Node;
 use crate::alarm::{Alarm, Forgetting};
 use crate::event::Ignored;
 use crate::message::{Envelope, Message};
+use crate::output::hand_out;
 use crate::types::{GroupId, Incarnation, Instant, LogIndex, NodeId, Term};
 use crate::write::{HardState, LogMark, Receipt, Ticket, Write};
 
@@ -94,7 +95,7 @@ impl Outbox {
     pub(super) fn release(&mut self, current: HardState, out: &mut Vec<Envelope>) {
         self.messages.retain(|envelope| envelope.term == current.term);
         if self.is_durable(current) {
-            out.append(&mut self.messages);
+            hand_out(&mut self.messages, out);
         } else {
             let too_many = self.messages.len().saturating_sub(WAITING_MESSAGES_MAX);
             self.messages.drain(..too_many);
