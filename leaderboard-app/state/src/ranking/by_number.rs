@@ -39,8 +39,19 @@ const fn places(number: u32) -> (usize, usize, usize) {
 impl<T: Clone + Default> ByNumber<T> {
     /// The value of this number; `None` if its whole page has only default values.
     pub(crate) fn get(&self, number: u32) -> Option<&T> {
-        let (high, middle, low) = places(number);
-        Some(&self.root.get(high)?.as_ref()?[middle].as_ref()?[low])
+        Some(&self.page(number)?[number as usize % PAGE])
+    }
+
+    /// Reads the reference counts that [`get_mut`](Self::get_mut) will check for these numbers, so
+    /// that the processor waits for all of them together.
+    pub(crate) fn prefetch(&self, numbers: impl Iterator<Item = u32>) {
+        let counts = numbers.filter_map(|number| self.page(number)).map(Arc::strong_count);
+        std::hint::black_box(counts.sum::<usize>());
+    }
+
+    fn page(&self, number: u32) -> Option<&Page<T>> {
+        let (high, middle, _) = places(number);
+        self.root.get(high)?.as_ref()?[middle].as_ref()
     }
 
     /// The value of this number, for changes.

@@ -136,6 +136,10 @@ impl Names {
         // All hashes first: between two reads of memory there must be little to do.
         let hashes: Vec<u64> = names.map(|name| self.hasher.hash_one(name)).collect();
         self.numbers.prefetch(&hashes);
+        let likely: Vec<u32> =
+            hashes.iter().filter_map(|hash| self.numbers.find(*hash, |_| true)).collect();
+        let cells = likely.into_iter().filter_map(|number| self.texts.cells.get(number));
+        std::hint::black_box(cells.fold(0, |all, cell| all ^ cell[0]));
         hashes.into_iter().map(|hash| Search { hash, number: None, seen: 0 }).collect()
     }
 

@@ -142,7 +142,7 @@ impl OrderedIndex {
             }
         }
         let read = nodes.into_iter().map(|node| match node {
-            Node::Leaf(keys) => keys.touch(),
+            Node::Leaf(keys) => keys.touch() ^ Arc::strong_count(keys) as u64,
             Node::Inner(_) => 0,
         });
         std::hint::black_box(read.fold(0, |all, one| all ^ one));
@@ -160,7 +160,7 @@ impl OrderedIndex {
                 }
                 Node::Leaf(keys) => {
                     let at = keys.lower_bound(key);
-                    return (before + at, keys.get(at) == Some(key));
+                    return (before + at, keys.has(at, key));
                 }
             }
         }

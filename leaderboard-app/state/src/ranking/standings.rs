@@ -24,6 +24,10 @@ pub(crate) use restoring::Restoring;
 /// With more players to remove than this, [`Standings::keep_best`] builds a new index.
 const REMOVED_ONE_BY_ONE: u64 = 1000;
 
+/// The index of this many players, 7 MB, mostly stays in the processor's cache: a second descent to
+/// prefetch its leaves costs more than it saves.
+const CACHED_PLAYERS_MAX: u64 = 1 << 18;
+
 /// One line of a ranking.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Row<'a> {
@@ -128,8 +132,13 @@ impl Standings {
     /// Reads the places that [`put`](Self::put) will change for these scores, so that the processor
     /// waits for all of them together and not for one after the other.
     pub(crate) fn prefetch(&self, rules: &Rules, scores: &[(Option<u32>, Score)]) {
+        self.places.prefetch(scores.iter().filter_map(|(player, _)| *player));
         let before: Vec<Option<Place>> =
             scores.iter().map(|(player, _)| self.place((*player)?)).collect();
+        if self.len() <= CACHED_PLAYERS_MAX {
+            std::hint::black_box(before);
+            return;
+        }
         let keys = scores.iter().zip(before).flat_map(|((player, score), before)| {
             let next = rules.next(before.map(|place| place.score), *score);
             let next = next.map(|score| Place { score, seq: self.seq + 1 });

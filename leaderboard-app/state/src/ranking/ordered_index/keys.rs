@@ -38,26 +38,29 @@ impl Keys {
         })
     }
 
+    /// Whether this key is there. `seq` comes first: unlike a score, it is rarely equal by chance.
+    pub(super) fn has(&self, at: usize, key: Key) -> bool {
+        self.get(at).is_some_and(|other| other.seq == key.seq && other == key)
+    }
+
     pub(super) fn set(&mut self, at: usize, key: Key) {
         (self.scores[at], self.seqs[at], self.players[at]) = (key.score, key.seq, key.player);
     }
 
     /// The number of keys that are less than `key`.
     pub(super) fn lower_bound(&self, key: Key) -> usize {
-        let scores = &self.scores[..self.len];
-        // The search reads the last score of each cache line, then the scores of one line. A binary
+        // The search reads the last key of each cache line, then the keys of one line. A binary
         // search would read fewer, but each read would wait for the one before; these reads run in
-        // parallel.
-        let lines = count_less(scores.chunks_exact(LINE).map(|line| &line[LINE - 1]), key.score);
-        let line = scores[lines * LINE..].iter().take(LINE);
-        let before = lines * LINE + count_less(line, key.score);
-        if scores.get(before) != Some(&key.score) {
-            return before;
-        }
-        let equal = scores[before..].partition_point(|score| *score == key.score);
-        let mut at =
-            before + self.seqs[before..before + equal].partition_point(|seq| *seq < key.seq);
-        while self.get(at).is_some_and(|other| other < key) {
+        // parallel. No branch depends on a key, so equal scores cost nothing more.
+        let wide = |score: i64, seq: u64| i128::from(score) << 64 | i128::from(seq);
+        let is_less = |at: usize| {
+            let is_less = wide(self.scores[at], self.seqs[at]) < wide(key.score, key.seq);
+            usize::from(is_less & (at < self.len))
+        };
+        let lines: usize = (1..=WIDTH_MAX / LINE).map(|line| is_less(line * LINE - 1)).sum();
+        let first = (lines * LINE).min(WIDTH_MAX + 1 - LINE);
+        let mut at = first + (0..LINE - 1).map(|at| is_less(first + at)).sum::<usize>();
+        while self.get(at).is_some_and(|other| other.seq == key.seq && other < key) {
             at += 1;
         }
         at
@@ -101,10 +104,6 @@ impl Keys {
         right.len = lens.0 + lens.1 - len;
         self.len = len;
     }
-}
-
-fn count_less<'a>(scores: impl Iterator<Item = &'a i64>, bound: i64) -> usize {
-    scores.map(|score| usize::from(*score < bound)).sum()
 }
 
 /// Moves values between two columns with `lens` values, so that the left one has `len`.

@@ -84,7 +84,7 @@ impl Node {
         match self {
             Self::Leaf(keys) => {
                 let at = keys.lower_bound(key);
-                if keys.get(at) == Some(key) {
+                if keys.has(at, key) {
                     return None;
                 }
                 Arc::make_mut(keys).insert(at, key);
@@ -100,7 +100,7 @@ impl Node {
         match self {
             Self::Leaf(keys) => {
                 let at = keys.lower_bound(key);
-                if keys.get(at) != Some(key) {
+                if !keys.has(at, key) {
                     return None;
                 }
                 Arc::make_mut(keys).remove(at);
@@ -149,7 +149,7 @@ impl Inner {
     /// The child that has `key` below it, or would have it.
     pub(super) fn child_for(&self, key: Key) -> usize {
         let at = self.firsts.lower_bound(key);
-        if self.firsts.get(at) == Some(key) { at } else { at.saturating_sub(1) }
+        if self.firsts.has(at, key) { at } else { at.saturating_sub(1) }
     }
 
     /// The number of keys below the children before this one.
