@@ -1,10 +1,12 @@
-//! The outbox of a trunk: any task can add frames, and one task writes them all.
+//! The outbox of a trunk: any task can add frames, and one write takes many of them.
 
-use std::io;
+use std::pin::Pin;
 use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::task::{Context, Poll, Waker};
 use std::time::Duration;
+use std::{fmt, io};
 
-use bytes::{BufMut as _, BytesMut};
+use bytes::{Buf as _, BufMut as _, BytesMut};
 use tokio::io::{AsyncWrite, AsyncWriteExt as _};
 use tokio::sync::{Notify, OwnedSemaphorePermit};
 use tokio::time::timeout;
@@ -19,6 +21,11 @@ const KEPT_BYTES_MAX: usize = 256 << 10;
 
 /// A peer that reads nothing for this long is gone.
 const STALL_MAX: Duration = Duration::from_secs(10);
+
+/// With this many frames, the task that adds the last one writes them. The writing task runs only
+/// after all tasks that are ready; with hundreds of those, the two ends would take turns instead of
+/// working at the same time. Fewer frames make the batches of the log too small.
+const EARLY_WRITE_FRAMES: usize = 64;
 
 #[derive(Debug, Default)]
 pub(super) struct Outbox {
@@ -35,6 +42,31 @@ struct Waiting {
     /// Permits that are returned when these bytes are written.
     shares: Vec<OwnedSemaphorePermit>,
     closed: bool,
+    /// The number of frames since the last write.
+    count: usize,
+    /// The connection, while the writing task does not use it.
+    idle: Option<Connection>,
+}
+
+struct Connection(Pin<Box<dyn AsyncWrite + Send>>);
+
+impl fmt::Debug for Connection {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Connection")
+    }
+}
+
+impl Waiting {
+    /// Writes what the connection takes without waiting. The writing task has been woken for these
+    /// frames: it writes the rest, flushes, and meets any error again.
+    fn write_early(&mut self) {
+        let Some(Connection(connection)) = &mut self.idle else { return };
+        let mut cx = Context::from_waker(Waker::noop());
+        if let Poll::Ready(Ok(written)) = connection.as_mut().poll_write(&mut cx, &self.bytes) {
+            self.bytes.advance(written);
+        }
+        self.count = 0;
+    }
 }
 
 impl Outbox {
@@ -72,6 +104,10 @@ impl Outbox {
         let length = frames.bytes.len() - begin - PREFIX_BYTES;
         let length = u32::try_from(length).expect("messages have a limit far below");
         frames.bytes[begin + 8..begin + PREFIX_BYTES].copy_from_slice(&length.to_be_bytes());
+        frames.count += 1;
+        if frames.count >= EARLY_WRITE_FRAMES {
+            frames.write_early();
+        }
         drop(frames);
         if begin == 0 {
             self.changed.notify_one();
@@ -99,8 +135,11 @@ impl Outbox {
 
     /// Writes all frames until the outbox is closed and empty, then closes its half of the
     /// connection.
-    pub(super) async fn write_to(&self, mut connection: impl AsyncWrite + Unpin) -> io::Result<()> {
-        let written = self.write_frames(&mut connection).await;
+    pub(super) async fn write_to(
+        &self,
+        connection: impl AsyncWrite + Send + 'static,
+    ) -> io::Result<()> {
+        let written = self.write_frames(Box::pin(connection)).await;
         // Also after an error: no task must wait for room that never comes.
         let mut frames = self.frames();
         *frames = Waiting { closed: true, ..Waiting::default() };
@@ -109,14 +148,20 @@ impl Outbox {
         written
     }
 
-    async fn write_frames(&self, connection: &mut (impl AsyncWrite + Unpin)) -> io::Result<()> {
+    async fn write_frames(
+        &self,
+        mut connection: Pin<Box<dyn AsyncWrite + Send>>,
+    ) -> io::Result<()> {
         let mut writing = BytesMut::new();
         loop {
+            self.frames().idle = Some(Connection(connection));
             self.changed.notified().await;
             // All tasks that are ready now add their frames first: one write takes them all.
             tokio::task::yield_now().await;
             let (closed, shares) = {
                 let mut frames = self.frames();
+                Connection(connection) = frames.idle.take().expect("only this task takes it");
+                frames.count = 0;
                 std::mem::swap(&mut frames.bytes, &mut writing);
                 (frames.closed, std::mem::take(&mut frames.shares))
             };
@@ -138,6 +183,39 @@ impl Outbox {
                 writing = BytesMut::new();
             }
             writing.clear();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt as _;
+
+    use super::super::Frames;
+    use super::*;
+
+    /// The smaller connection takes only a part of an early write, which ends within a frame.
+    #[tokio::test]
+    async fn many_frames_leave_before_the_writing_task_runs_and_stay_in_order() {
+        for room in [50, 1 << 20] {
+            let (near, far) = tokio::io::duplex(room);
+            let (outbox, mut frames) = (Outbox::default(), Frames::new(far));
+            let mut writing = Box::pin(outbox.write_to(near));
+            assert!(writing.as_mut().now_or_never().is_none());
+            let last = 3 * EARLY_WRITE_FRAMES as u64 + 1;
+            for number in 1..=last {
+                assert!(outbox.put(number, |out| out.put_u64(number)));
+            }
+            let frame = |number: u64| Some((number, number.to_be_bytes().to_vec().into()));
+            assert_eq!(frames.next().now_or_never().expect("written early").unwrap(), frame(1));
+            outbox.close();
+            let reading = async {
+                for number in 2..=last {
+                    assert_eq!(frames.next().await.unwrap(), frame(number));
+                }
+                assert_eq!(frames.next().await.unwrap(), None);
+            };
+            tokio::join!(writing, reading).0.unwrap();
         }
     }
 }
