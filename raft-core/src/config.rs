@@ -77,6 +77,10 @@ pub struct Config {
     /// It must be the same on all members, and with it `election_timeout`; until all members run
     /// with it, clients must not request lease reads.
     pub lease_clock_drift_ppm: Option<u32>,
+    /// Whether a follower's request for a read index counts as its confirmation of the leader. Among
+    /// three voters, a linearizable read at a follower then takes two messages instead of six. It
+    /// relies on no clock, and may differ between members. Off by default, as in thesis §6.4.
+    pub read_requests_confirm: bool,
 }
 
 /// When a leader makes a learner a voter by itself (thesis §4.2.1).
@@ -151,6 +155,7 @@ impl Config {
             snapshot_chunk_bytes_max: 1 << 20,
             promotion: Promotion::Manual,
             lease_clock_drift_ppm: None,
+            read_requests_confirm: false,
         }
     }
 

@@ -183,19 +183,11 @@ impl Log {
 
     /// Appends the entry that follows on the last one.
     pub(crate) fn append(&mut self, entry: Entry) {
-        self.extend([entry]);
-    }
-
-    /// Appends entries that are not shared yet.
-    pub(crate) fn extend(&mut self, entries: impl IntoIterator<Item = Entry>) {
-        let known = self.open.len();
-        self.open.extend(entries);
-        for entry in &self.open[known..] {
-            debug_assert_eq!(entry.index, self.last.index.next());
-            debug_assert!(entry.term >= self.last.term);
-            self.last = entry.position();
-            self.open_bytes += entry.size_bytes();
-        }
+        debug_assert_eq!(entry.index, self.last.index.next());
+        debug_assert!(entry.term >= self.last.term);
+        self.last = entry.position();
+        self.open_bytes += entry.size_bytes();
+        self.open.push(entry);
     }
 
     /// Appends the entries that follow on the last one.

@@ -80,14 +80,21 @@ fn each_alarm_rings_at_a_moment_of_its_own() {
 /// An alarm that has rung is over: the next one is later.
 #[test]
 fn what_has_passed_when_an_alarm_rings_is_over() {
-    let mut cluster = Cluster::new(1, Alarm::ORIGIN, None);
-    (0..500).for_each(|_| cluster.step());
-    for node in cluster.nodes.values() {
-        let node = forgetful(node, None);
+    let nodes = (1..=40).flat_map(|seed| {
+        let mut cluster = Cluster::new(seed, Alarm::ORIGIN, None);
+        (0..500).for_each(|_| cluster.step());
+        cluster.nodes.into_values()
+    });
+    for node in nodes {
+        let node = forgetful(&node, None);
         for alarm in ALARMS {
             let later = forgetful(&node, Some(alarm));
             assert!(later.deadline() == Alarm::ORIGIN || later.deadline() > alarm.rings_at());
-            assert_eq!(later.deadline() == Alarm::ORIGIN, node.deadline() <= alarm.rings_at());
+            // A follower whose disk hangs no longer waits for its election.
+            let hangs = alarm >= Alarm::Disk && node.status().durable < node.status().last.index;
+            if !hangs {
+                assert_eq!(later.deadline() == Alarm::ORIGIN, node.deadline() <= alarm.rings_at());
+            }
         }
     }
 }

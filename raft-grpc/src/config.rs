@@ -229,6 +229,7 @@ impl NodeConfig {
         raft.election_timeout = self.election_timeout;
         raft.heartbeat_interval = self.heartbeat_interval;
         raft.lease_clock_drift_ppm = self.lease_clock_drift_ppm;
+        raft.read_requests_confirm = true;
         raft.snapshot_after_bytes = self.snapshot_after_bytes;
         raft.snapshot_after_bytes_max = self.snapshot_after_bytes_max;
         raft.trailing_bytes_max = self.trailing_bytes_max;

@@ -196,6 +196,45 @@ fn a_follower_s_question_takes_a_round_too() {
     assert_eq!(stand.told(3), ["ReadIndexReply #4 index=1"]);
 }
 
+fn confirming() -> Config {
+    let mut config = Config::new(n(1), 1);
+    config.read_requests_confirm = true;
+    config
+}
+
+/// Whether the leader gives an index without a round to this node, which asks in this term.
+fn answers_at_once(stand: &mut Stand, from: u64, term: u64) -> bool {
+    let ticket = QuestionId { life: 9, number: 4 };
+    stand.forget();
+    stand.hear(from, term, Message::ReadIndex { ticket, lease: false });
+    stand.told(from).iter().any(|told| told.starts_with("ReadIndexReply #4 index="))
+}
+
+/// Beyond the thesis: a request replaces the round if its sender and the leader are a majority.
+#[test]
+fn a_follower_s_question_confirms_only_as_a_majority() {
+    let mut four = Stand::leader_with(confirming(), voters(&[1, 2, 3, 4]));
+    assert!(!answers_at_once(&mut four, 2, 1));
+    assert!(!answers_at_once(&mut four, 3, 1), "the other request may be older than this read");
+    let mut stand = Stand::leader_with(confirming(), with_learners(&[1, 2, 3], &[4]));
+    stand.read(Linearizable).unwrap();
+    assert!(answers_at_once(&mut stand, 3, 1));
+    assert_eq!(stand.reads, [], "the request may be older than the leader's own read");
+    assert!(!answers_at_once(&mut stand, 4, 1), "a learner");
+    stand.change(&voters(&[1, 2, 4])).unwrap();
+    let answered = [2, 3, 4].map(|from| answers_at_once(&mut stand, from, 1));
+    assert_eq!(answered, [true, false, false], "both majorities of a joint phase");
+}
+
+#[test]
+fn a_follower_s_question_confirms_only_in_its_term_after_a_commit() {
+    let mut stand = Stand::start(confirming(), Restored::empty(voters(&[1, 2, 3])));
+    stand.win();
+    assert!(!answers_at_once(&mut stand, 3, 1), "the commit index is not known");
+    stand.acknowledge(2, 1);
+    assert_eq!([0, 1, 2].map(|term| answers_at_once(&mut stand, 2, term)), [false, true, false]);
+}
+
 /// §6.4: a follower repeats a request without an answer. A node that does not lead refuses it. The
 /// follower ignores answers to requests from before its restart.
 #[test]

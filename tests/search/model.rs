@@ -111,6 +111,11 @@ fn e6_reads() {
 }
 
 #[test]
+fn e6_reads_that_confirm() {
+    check(configurations::e6_reads_that_confirm);
+}
+
+#[test]
 fn e7_disk() {
     check(configurations::e7_disk);
 }

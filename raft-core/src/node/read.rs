@@ -3,6 +3,7 @@
 //! A leader notes its commit index, confirms with one round of heartbeats that it still leads, and
 //! then serves the reads at that index. All waiting reads share the round. A follower asks the
 //! leader for the index, once for all reads that wait. A leader whose lease holds needs no round.
+//! With `Config::read_requests_confirm`, nor does one that is a majority with the follower that asks.
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
@@ -212,10 +213,10 @@ impl Node {
     pub(super) fn on_read_index(&mut self, from: NodeId, ticket: QuestionId, lease: bool) {
         let asker = Asker::Follower { id: from, ticket };
         let max = self.config.waiting_reads_max;
-        let lease_holds = lease && self.lease_holds();
+        let is_confirmed = lease && self.lease_holds() || self.is_confirmed_by(from);
         let why = match &mut self.role {
             Role::Leader(leader) if leader.peer(from).is_none() => Ignored::NotAMember,
-            Role::Leader(leader) if lease_holds => {
+            Role::Leader(leader) if is_confirmed => {
                 leader.forget_other_question(from);
                 return self.answer_read(asker, Ok(self.commit_index));
             }
@@ -231,6 +232,16 @@ impl Node {
         };
         self.send(from, Message::ReadIndexReply { ticket, index: None });
         self.ignore(Some(from), why);
+    }
+
+    /// Whether the follower's request confirms this leader as a round would. The follower was in this
+    /// term after its reads began, and so is the leader. If the two are a majority, no later leader
+    /// was elected before these reads. That says nothing about other reads, which may be younger
+    /// than the request.
+    fn is_confirmed_by(&self, follower: NodeId) -> bool {
+        self.config.read_requests_confirm
+            && matches!(&self.role, Role::Leader(leader) if self.commit_index >= leader.opening)
+            && self.membership().is_quorum(|id| id == self.config.id || id == follower)
     }
 
     /// Handles the leader's answer to ReadIndex.

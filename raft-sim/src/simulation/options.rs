@@ -249,6 +249,7 @@ impl Options {
             config.trailing_bytes_max = options.trailing_bytes_max;
             config.snapshot_chunk_bytes_max = options.snapshot_chunk_bytes_max;
             config.promotion = options.promotion;
+            config.read_requests_confirm = !seed.is_multiple_of(4);
             config.lease_clock_drift_ppm = options.lease_clock_drift_ppm;
             config
         }

@@ -232,6 +232,17 @@ pub fn e6_reads(size: Size) -> Configuration {
     }
 }
 
+/// The same without a round for the reads of followers.
+pub fn e6_reads_that_confirm(size: Size) -> Configuration {
+    let mut reads = e6_reads(size);
+    reads.cluster.nodes.iter_mut().for_each(|node| node.read_requests_confirm = true);
+    Configuration {
+        name: "E6 reads whose requests confirm the leader",
+        states_min: 400_000,
+        ..reads
+    }
+}
+
 pub fn e7_disk(size: Size) -> Configuration {
     let bounds = Bounds::new(2, size.pick(2, 3))
         .with(Cost::Election, 1)
