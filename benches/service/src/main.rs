@@ -127,7 +127,7 @@ async fn compare_speed(options: &Options) -> Result<(), Failure> {
 
 /// Uses new clusters, so that a faster one has had no more writes than the others.
 async fn compare_memory(options: &Options) -> Result<(), Failure> {
-    println!("\nresident memory in MiB after {} writes:", options.writes);
+    println!("\nresident memory in MiB after {} writes (and its peak):", options.writes);
     for side in start(options).await? {
         let mut left = options.writes;
         while left > 0 {
@@ -138,7 +138,7 @@ async fn compare_memory(options: &Options) -> Result<(), Failure> {
             left = left.saturating_sub(outcome.answers());
         }
         let memory = side.servers.memory().into_iter();
-        let memory: Vec<_> = memory.map(|(name, mib)| format!("{name} {mib:.0}")).collect();
+        let memory: Vec<_> = memory.map(|(name, now, peak)| format!("{name} {now} ({peak})")).collect();
         println!("  {}: {}", side.name, memory.join(", "));
     }
     Ok(())

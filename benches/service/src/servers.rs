@@ -50,13 +50,15 @@ impl Servers {
         ids.map(|id| processor_time(id).unwrap_or_default()).collect()
     }
 
-    /// The resident memory of each process in MiB.
-    pub fn memory(&self) -> Vec<(String, f64)> {
+    /// The resident memory of each process in MiB, now and at its peak. It falls with each snapshot.
+    pub fn memory(&self) -> Vec<(String, u64, u64)> {
         let of = |(name, child): &(String, Child)| {
             let status = fs::read_to_string(format!("/proc/{}/status", child.id()?)).ok()?;
-            let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"))?;
-            let kib: f64 = line.trim().trim_end_matches(" kB").trim().parse().ok()?;
-            Some((name.clone(), kib / 1024.0))
+            let mib = |field| {
+                let line = status.lines().find_map(|line| line.strip_prefix(field))?;
+                Some(line.trim_end_matches(" kB").trim().parse::<u64>().ok()? / 1024)
+            };
+            Some((name.clone(), mib("VmRSS:")?, mib("VmHWM:")?))
         };
         self.children.iter().filter_map(of).collect()
     }
