@@ -4,9 +4,9 @@
 //! The program starts itself again for every process. In the order of use:
 //!
 //! - `plan`: addresses and directories, checked before anything starts;
-//! - `wires`: relays the connections between the nodes, so that one can be cut off;
+//! - `relays`: relays the connections between the nodes, so that one can be cut off;
 //! - `process`: one child process, from its start to its end;
-//! - `launcher`: the loop that reacts to children, signals, `commands` and, from the page, the `desk`;
+//! - `launcher`: the loop that reacts to children, signals, `commands` and, from the page, the `control_socket`;
 //! - `load`: writes scores and counts them;
 //! - `observer`: turns the status of the nodes into news;
 //! - `screen`: prints the output.
@@ -14,14 +14,14 @@
 use crate::exit::{BAD_USAGE, FAILED, Failure};
 
 mod commands;
-mod desk;
+mod control_socket;
 mod launcher;
 mod load;
 mod observer;
 mod plan;
 mod process;
+mod relays;
 mod screen;
-mod wires;
 
 pub(crate) use plan::ClusterArgs;
 use plan::Plan;

@@ -2,7 +2,7 @@
 //! `transfer`, `snapshot`, `backup`, `players` and `bench` for operators, and `boards`, `submit`,
 //! `import`, `export`, `top`, `rank` and `watch` for everybody.
 //!
-//! `client` sends a request to one address, `addresses` to one after another; `undone` has advice for
+//! `client` sends a request to one address, `addresses` to one after another; `request_error` has advice for
 //! failures, `view` parses answers, `table` aligns them. Each other file is a command.
 
 use std::path::PathBuf;
@@ -28,12 +28,12 @@ pub(crate) mod log_command;
 mod members;
 mod players;
 pub(crate) mod progress;
+mod request_error;
 mod scores;
 mod snapshot;
 mod status;
 mod table;
 mod transfer;
-mod undone;
 mod view;
 mod watch;
 

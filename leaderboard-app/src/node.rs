@@ -23,7 +23,7 @@ use crate::rest::{self, Api, Rest, Streams};
 
 mod agreement;
 mod args;
-mod door;
+mod handler;
 mod season_clock;
 
 use crate::rest::erasure::Erasure;
@@ -207,7 +207,7 @@ impl Node {
         let trunk_server = TrunkServer::new(answer, head_timeout, drain.subscribe());
         let client = move |peer: SocketAddr| {
             let (rest, trunk_server) = (Arc::clone(&rest), trunk_server.clone());
-            door::ClientHandler { rest, trunk_server, peer: peer.ip() }
+            handler::ClientHandler { rest, trunk_server, peer: peer.ip() }
         };
         let serving = tokio::spawn(server::serve(listener, guard, limits, client, drain, stop));
         tracing::info!(node = node.get(), %address, "the node answers HTTP");

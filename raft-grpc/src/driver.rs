@@ -35,7 +35,7 @@ pub(crate) mod snapshots;
 mod tell;
 
 pub(crate) use members::Founding;
-pub(crate) use tell::Teller;
+pub(crate) use tell::EventLogger;
 
 /// While the log's write backlog has this many bytes, the driver takes no proposals.
 const BACKLOG_BYTES_MAX_FOR_PROPOSALS: u64 = 16 << 20;
@@ -65,7 +65,7 @@ pub(crate) struct Driver {
     pub(crate) publisher: Publisher,
     pub(crate) requests: Arc<Requests>,
     pub(crate) shutdown_grace: Duration,
-    pub(crate) teller: Teller,
+    pub(crate) event_logger: EventLogger,
     pub(crate) founding: Founding,
     pub(crate) state: DriverState,
 }
@@ -348,13 +348,13 @@ impl Driver {
             follow_members(self.group, &event, &self.node, &self.identity, &self.links);
             self.state.transfer.on_event(self.publisher.id(), &event);
             self.publisher.on_event(&event);
-            self.teller.tell(self.publisher.id(), &event, || self.links.refusal());
+            self.event_logger.tell(self.publisher.id(), &event, || self.links.refusal());
         }
     }
 
     /// Whether the node was asked to stop and has nothing in flight, or its grace period is over.
     fn is_drained(&mut self, now: Moment) -> bool {
-        if self.inbox.doors_are_open() {
+        if self.inbox.takes_requests() {
             return false;
         }
         let give_up_at = *self.state.give_up_at.get_or_insert(now.after(self.shutdown_grace));

@@ -89,11 +89,11 @@ pub(crate) struct Inbox {
     orders: mpsc::Receiver<Order>,
     /// Asks the inbox to refuse new requests.
     draining: CancellationToken,
-    doors_are_open: bool,
+    takes_requests: bool,
     timer: Pin<Box<Sleep>>,
     /// Keeps every channel open, even if no other sender exists at the moment.
     _peers: (mpsc::Sender<Vec<Envelope>>, mpsc::Sender<NodeId>),
-    _doors: (Sender<Proposal>, mpsc::Sender<Read>, mpsc::Sender<Order>),
+    _requests: (Sender<Proposal>, mpsc::Sender<Read>, mpsc::Sender<Order>),
     _news: NewsSender,
 }
 
@@ -164,10 +164,10 @@ pub(crate) fn inbox(
         news,
         orders,
         draining,
-        doors_are_open: true,
+        takes_requests: true,
         timer: Box::pin(sleep_until(Instant::now())),
         _peers: (frames_in.clone(), gone_in.clone()),
-        _doors: (proposals_in.clone(), reads_in.clone(), orders_in.clone()),
+        _requests: (proposals_in.clone(), reads_in.clone(), orders_in.clone()),
         _news: news_in.clone(),
     };
     let senders = Senders {
@@ -185,8 +185,8 @@ pub(crate) fn inbox(
 
 impl Inbox {
     /// Whether the node still takes requests.
-    pub(crate) fn doors_are_open(&self) -> bool {
-        self.doors_are_open
+    pub(crate) fn takes_requests(&self) -> bool {
+        self.takes_requests
     }
 
     /// The current lengths of the queues.
@@ -215,7 +215,7 @@ impl Inbox {
         if moved >= TIMER_STEP || self.timer.is_elapsed() {
             self.timer.as_mut().reset(deadline);
         }
-        let doors = self.doors_are_open;
+        let is_open = self.takes_requests;
         tokio::select! {
             biased;
             completion = self.completions.recv() => {
@@ -229,16 +229,16 @@ impl Inbox {
             }
             frame = self.frames.recv(), if gate.frames => turn.frames.extend(frame),
             peer = self.gone.recv() => turn.gone.extend(peer),
-            proposal = self.proposals.recv(), if doors && gate.proposals => {
+            proposal = self.proposals.recv(), if is_open && gate.proposals => {
                 turn.proposals.extend(proposal);
                 let_others_come().await;
             }
-            read = self.reads.recv(), if doors => {
+            read = self.reads.recv(), if is_open => {
                 turn.reads.extend(read);
                 let_others_come().await;
             }
-            order = self.orders.recv(), if doors => turn.orders.extend(order),
-            () = self.draining.cancelled(), if doors => self.close_doors(),
+            order = self.orders.recv(), if is_open => turn.orders.extend(order),
+            () = self.draining.cancelled(), if is_open => self.refuse_requests(),
             () = self.timer.as_mut() => {}
         }
         self.take_the_rest(gate, turn);
@@ -257,7 +257,7 @@ impl Inbox {
             fill(&mut turn.frames, FRAMES_MAX, || self.frames.try_recv().ok());
         }
         fill(&mut turn.gone, GONE_MAX, || self.gone.try_recv().ok());
-        if !self.doors_are_open {
+        if !self.takes_requests {
             return;
         }
         if gate.proposals {
@@ -273,8 +273,8 @@ impl Inbox {
     }
 
     /// Refuses new requests and those that the driver has not taken yet.
-    fn close_doors(&mut self) {
-        self.doors_are_open = false;
+    fn refuse_requests(&mut self) {
+        self.takes_requests = false;
         self.proposals.close();
         while let Some(proposal) = self.proposals.try_recv() {
             proposal.waiter.send_away();

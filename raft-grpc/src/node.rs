@@ -19,10 +19,10 @@ use crate::clock::{Clock, wall_clock};
 use crate::config::NodeConfig;
 use crate::driver::apply::{Applier, ApplyQueue, Machine, check_log, restore};
 use crate::driver::snapshots::Snapshots;
-use crate::driver::{Driver, DriverState, Founding, Teller};
+use crate::driver::{Driver, DriverState, EventLogger, Founding};
 use crate::error::ConfigError;
 use crate::error::{Fatal, StartError};
-use crate::groups::doors::Door;
+use crate::groups::dispatch::GroupEndpoint;
 use crate::handle::{RaftHandle, Shared};
 use crate::inbox::news::NewsSender;
 use crate::inbox::pending::Accepts;
@@ -35,7 +35,7 @@ use crate::orders::Orders;
 use crate::requests::Requests;
 use crate::security::Security;
 use crate::status::{Published, Publisher};
-use crate::telemetry::meters::{Doors, apply_seconds};
+use crate::telemetry::meters::{RequestMeters, apply_seconds};
 
 /// The background task of a node. Dropping it does not stop the node.
 #[derive(Debug)]
@@ -246,10 +246,11 @@ impl Recovered {
             accepts,
             draining: draining.clone(),
             in_flight: AtomicUsize::new(0),
-            doors: Doors::new(),
+            meters: RequestMeters::new(),
         });
-        let door = Door::new(senders, orders.clone(), accepts, base, applied.subscribe());
-        network.groups.open(group, door);
+        let endpoint =
+            GroupEndpoint::new(senders, orders.clone(), accepts, base, applied.subscribe());
+        network.groups.open(group, endpoint);
         let driver = Driver {
             inbox,
             group,
@@ -263,7 +264,7 @@ impl Recovered {
             publisher,
             requests: Arc::clone(&requests),
             shutdown_grace: config.shutdown_grace,
-            teller: Teller::new(),
+            event_logger: EventLogger::new(),
             founding: Founding::new(config.founding_patience),
             state: DriverState::starting_at(base, config.segment_bytes),
         };

@@ -20,7 +20,7 @@ use crate::inbox::pending::{Accepts, Answer, Failure, Proposal, ReadFailure, Rea
 use crate::links::forward::Forwarders;
 use crate::queue::{Refused, Sender};
 use crate::status::Leadership;
-use crate::telemetry::meters::Doors;
+use crate::telemetry::meters::RequestMeters;
 use crate::trail;
 
 mod orders;
@@ -46,7 +46,7 @@ pub(crate) struct Requests {
     /// Cancelled when the node refuses new requests.
     pub(crate) draining: CancellationToken,
     pub(crate) in_flight: AtomicUsize,
-    pub(crate) doors: Doors,
+    pub(crate) meters: RequestMeters,
 }
 
 /// Why no leader can be asked.
@@ -113,7 +113,7 @@ impl Requests {
         let trail = trail::proposal(self.id, command.len());
         let outcome = self.propose_somewhere(command, deadline).instrument(trail.clone()).await;
         trail::answered(&trail, &outcome);
-        self.doors.proposed(begin.elapsed(), &outcome);
+        self.meters.proposed(begin.elapsed(), &outcome);
         outcome
     }
 
@@ -173,7 +173,7 @@ impl Requests {
             self.refuse_if_removed()?;
             match self.ask_to_read(asks, deadline).await? {
                 Ok(()) => {
-                    self.doors.read(begin.elapsed());
+                    self.meters.read(begin.elapsed());
                     return Ok(());
                 }
                 Err(ReadFailure::Busy) => return Err(ReadError::Busy),

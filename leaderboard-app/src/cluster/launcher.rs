@@ -14,13 +14,13 @@ use tokio::task::JoinSet;
 use tokio::time::{MissedTickBehavior, interval, sleep};
 
 use super::commands::{Command, read_commands};
-use super::desk::{self, Wish};
+use super::control_socket::{self, PageRequest};
 use super::load::Load;
 use super::observer::{NodeView, Observation, Observer, Questioner};
 use super::plan::{Member, Plan, shown};
 use super::process::{Process, describe_end, has_refused, last_line};
+use super::relays::Relays;
 use super::screen::{NodeRow, Screen};
-use super::wires::Wires;
 use crate::exit::{FAILED, Failure};
 
 mod orders;
@@ -46,13 +46,13 @@ pub(super) async fn run(plan: &Plan) -> Result<(), Failure> {
     let cannot_start = |error| failure(format!("cannot start: {error}"));
     let exe = std::env::current_exe().map_err(cannot_start)?;
     let mut stop_requests = StopRequests::listen().map_err(cannot_start)?;
-    let wires = match plan.wires() {
+    let relays = match plan.relays() {
         None => None,
-        Some(ends) => Some(Wires::lay(ends).await.map_err(|error| {
+        Some(ends) => Some(Relays::lay(ends).await.map_err(|error| {
             failure(format!("cannot listen between the nodes: {error}; try --direct"))
         })?),
     };
-    let mut launcher = Launcher::new(plan, exe, wires);
+    let mut launcher = Launcher::new(plan, exe, relays);
     let ended = match launcher.start_all() {
         Ok(()) => {
             launcher.introduce();
@@ -109,12 +109,12 @@ struct Launcher<'a> {
     /// Processes that were told to end and still run, and whether to start them again afterwards.
     dying: BTreeMap<Member, bool>,
     /// The relays between the nodes, unless they connect directly.
-    wires: Option<Wires>,
+    relays: Option<Relays>,
     load: Load,
 }
 
 impl<'a> Launcher<'a> {
-    fn new(plan: &'a Plan, exe: PathBuf, wires: Option<Wires>) -> Self {
+    fn new(plan: &'a Plan, exe: PathBuf, relays: Option<Relays>) -> Self {
         Self {
             plan,
             screen: Screen::new(),
@@ -127,7 +127,7 @@ impl<'a> Launcher<'a> {
             observer: Observer::default(),
             failed: BTreeSet::new(),
             dying: BTreeMap::new(),
-            wires,
+            relays,
             load: Load::new(reachable(plan.listen()), plan.api_key()),
         }
     }
@@ -148,8 +148,8 @@ impl<'a> Launcher<'a> {
         let (process, life) = Process::start(&self.exe, &self.plan.arguments(member), &log)
             .map_err(|error| format!("cannot start {member}: {error}"))?;
         let pid = process.pid;
-        if let (Some(wires), Member::Node(id)) = (&self.wires, member) {
-            wires.runs(id, pid);
+        if let (Some(relays), Member::Node(id)) = (&self.relays, member) {
+            relays.runs(id, pid);
         }
         self.running.insert(member, process);
         self.lives.spawn(async move { (member, life.await) });
@@ -181,7 +181,7 @@ impl<'a> Launcher<'a> {
     /// Reacts to events until it is told to stop, or until all nodes have failed on their own.
     async fn react(&mut self, stop_requests: &mut StopRequests) -> Result<(), Failure> {
         let mut commands = read_commands();
-        let mut wishes = desk::listen(&self.plan.socket()).unwrap_or_else(|error| {
+        let mut wishes = control_socket::listen(&self.plan.socket()).unwrap_or_else(|error| {
             self.screen.hint(&format!("the page has no buttons to kill nodes: {error}"));
             mpsc::channel(1).1
         });
@@ -200,7 +200,7 @@ impl<'a> Launcher<'a> {
                     self.answered(node, pid, view);
                 }
                 _ = ask_time.tick() => self.ask(),
-                Some(Wish { line, answer }) = wishes.recv() => {
+                Some(PageRequest { line, answer }) = wishes.recv() => {
                     // The client may have closed the connection.
                     let _ = answer.send(self.obey_page(&line));
                 }

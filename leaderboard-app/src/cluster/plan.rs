@@ -12,7 +12,7 @@ use raft_core::NodeId;
 use rustix::fs::{FlockOperation, flock};
 use rustix::io::Errno;
 
-use super::wires::End;
+use super::relays::End;
 use crate::commands::certs::{self, CertsArgs};
 use crate::data_home::data_dir;
 
@@ -300,7 +300,7 @@ impl Plan {
     }
 
     /// The ends of the relays, unless the nodes connect directly.
-    pub(crate) fn wires(&self) -> Option<Vec<End>> {
+    pub(crate) fn relays(&self) -> Option<Vec<End>> {
         let end = |node| End { node, relay: self.raft(node), listens: self.raft_behind(node) };
         (!self.direct).then(|| self.nodes().map(end).collect())
     }
@@ -442,12 +442,12 @@ mod tests {
     fn nodes_talk_through_this_program_unless_told_otherwise() {
         let direct = plan(&["--direct"]).expect("it can run");
         assert_eq!(flag(&direct, Member::Node(2), "--raft"), "127.0.0.1:7082");
-        assert!(direct.wires().is_none());
+        assert!(direct.relays().is_none());
         if CAN_RELAY {
             let relayed = plan(&[]).expect("it can run");
             assert_eq!(flag(&relayed, Member::Node(2), "--raft"), "127.0.0.2:7082");
-            let wires = relayed.wires().expect("there are relays");
-            assert_eq!(wires[1].relay.to_string(), "127.0.0.1:7082");
+            let relays = relayed.relays().expect("there are relays");
+            assert_eq!(relays[1].relay.to_string(), "127.0.0.1:7082");
         }
     }
 

@@ -7,7 +7,7 @@ use http::{Method, StatusCode};
 use serde_json::Value;
 
 use super::client::Client;
-use super::undone::Undone;
+use super::request_error::RequestError;
 use super::view::ClusterView;
 use crate::exit::{FAILED, Failure};
 
@@ -32,11 +32,11 @@ pub(super) enum Policy {
 
 impl Policy {
     /// Whether another node may still carry out the request.
-    pub(super) fn continues_after(self, undone: &Undone) -> bool {
+    pub(super) fn continues_after(self, undone: &RequestError) -> bool {
         match undone {
-            Undone::NotSent(_) => true,
-            Undone::Broken(_) => self == Self::UntilAnswered,
-            Undone::Refused(refusal) => match self {
+            RequestError::NotSent(_) => true,
+            RequestError::Broken(_) => self == Self::UntilAnswered,
+            RequestError::Refused(refusal) => match self {
                 Self::Once => false,
                 // This node is stopping or knows no leader, for example.
                 Self::UntilAccepted => {
@@ -44,7 +44,7 @@ impl Policy {
                 }
                 Self::UntilAnswered => refusal.may_try_again || refusal.unknown,
             },
-            Undone::Failed(_) => false,
+            RequestError::Failed(_) => false,
         }
     }
 }
@@ -55,9 +55,9 @@ impl Client {
         &'a self,
         policy: Policy,
         mut ask: impl FnMut(&'a str, Duration) -> F,
-    ) -> Result<T, Undone>
+    ) -> Result<T, RequestError>
     where
-        F: Future<Output = Result<T, Undone>>,
+        F: Future<Output = Result<T, RequestError>>,
     {
         let mut failures = Vec::new();
         let mut refused = None;
@@ -66,16 +66,16 @@ impl Client {
             let limit = if hurries { self.timeout.min(PATIENCE) } else { self.timeout };
             match ask(endpoint.as_str(), limit).await {
                 Err(undone) if policy.continues_after(&undone) => match undone {
-                    Undone::Refused(_) => refused = Some(undone),
+                    RequestError::Refused(_) => refused = Some(undone),
                     undone => failures.push(format!("{endpoint}: {}", undone.why())),
                 },
-                Err(Undone::Broken(why)) => {
-                    return Err(Undone::Broken(format!("{endpoint}: {why}")));
+                Err(RequestError::Broken(why)) => {
+                    return Err(RequestError::Broken(format!("{endpoint}: {why}")));
                 }
                 done => return done,
             }
         }
-        Err(refused.unwrap_or_else(|| Undone::NotSent(failures.join("\n"))))
+        Err(refused.unwrap_or_else(|| RequestError::NotSent(failures.join("\n"))))
     }
 
     /// Sends a read, or a write with an idempotency key, until a node accepts it or refuses it for
@@ -105,7 +105,7 @@ impl Client {
             match asked.await {
                 Ok(answer) => return Ok(answer),
                 // If no node answers at all, waiting does not help.
-                Err(undone @ Undone::Refused(_))
+                Err(undone @ RequestError::Refused(_))
                     if policy.continues_after(&undone)
                         && begin.elapsed() + PAUSE < self.timeout =>
                 {
@@ -128,11 +128,13 @@ impl Client {
         path: &str,
         body: Option<&Value>,
         limit: Duration,
-    ) -> Result<Value, Undone> {
+    ) -> Result<Value, RequestError> {
         let operated = self.in_turn(Policy::UntilAccepted, |endpoint, patience| async move {
             // A node that hangs must not get the request, because it could not be repeated elsewhere.
             match self.ask_at(endpoint, &Method::GET, "/livez", None, None, patience).await {
-                Err(Undone::Broken(why) | Undone::NotSent(why)) => Err(Undone::NotSent(why)),
+                Err(RequestError::Broken(why) | RequestError::NotSent(why)) => {
+                    Err(RequestError::NotSent(why))
+                }
                 _ => self.ask_at(endpoint, method, path, body, None, limit).await,
             }
         });
@@ -142,7 +144,7 @@ impl Client {
     /// The view of the cluster from the first address that has one.
     pub(super) async fn describe_any(&self) -> Result<(ClusterView, Value), Failure> {
         let described = self.in_turn(Policy::UntilAnswered, |endpoint, limit| async move {
-            self.describe(endpoint, limit).await.map_err(Undone::NotSent)
+            self.describe(endpoint, limit).await.map_err(RequestError::NotSent)
         });
         described.await.map_err(|undone| undone.tell(self.guessing))
     }

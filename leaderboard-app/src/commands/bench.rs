@@ -13,9 +13,9 @@ use tokio::time::{sleep, sleep_until};
 
 use super::addresses::Policy;
 use super::client::Client;
+use super::request_error::RequestError;
 use super::scores::{Row, new_key, read};
 use super::table::table;
-use super::undone::Undone;
 use super::{EndpointArgs, Output, progress, say};
 use crate::commands::progress::of_seconds;
 use crate::exit::{FAILED, Failure};
@@ -203,10 +203,12 @@ impl Arena {
         });
         match asked.await {
             // The player has no score yet.
-            Err(Undone::Refused(refusal)) if is_read && refusal.status == StatusCode::NOT_FOUND => {
+            Err(RequestError::Refused(refusal))
+                if is_read && refusal.status == StatusCode::NOT_FOUND =>
+            {
                 Ok(())
             }
-            asked => asked.map(drop).map_err(Undone::why),
+            asked => asked.map(drop).map_err(RequestError::why),
         }
     }
 
@@ -272,7 +274,9 @@ fn tell(
         return failed(format!("{total} on the board is not what was acknowledged"));
     }
     if acknowledged + reads.answered.len() == 0 {
-        return Err(Undone::NotSent(writes.why.clone().unwrap_or_default()).tell(client.guessing));
+        return Err(
+            RequestError::NotSent(writes.why.clone().unwrap_or_default()).tell(client.guessing)
+        );
     }
     Ok(())
 }

@@ -17,7 +17,7 @@ use hyper_util::rt::TokioExecutor;
 use serde_json::Value;
 use tokio::time::timeout;
 
-use super::undone::Undone;
+use super::request_error::RequestError;
 use super::view::{ClusterView, Refusal};
 use crate::edge::address::{NodeAddress, NodeAddressError};
 use crate::edge::connector::Connector;
@@ -84,7 +84,7 @@ impl Client {
         body: Option<&Value>,
         key: Option<&str>,
         limit: Duration,
-    ) -> Result<Value, Undone> {
+    ) -> Result<Value, RequestError> {
         let body = body.map(|body| body.to_string().into());
         let said = self.ask_with(endpoint, method, path, body, key, limit).await?;
         Ok(parsed(&said))
@@ -99,7 +99,7 @@ impl Client {
         body: Option<Bytes>,
         key: Option<&str>,
         limit: Duration,
-    ) -> Result<Bytes, Undone> {
+    ) -> Result<Bytes, RequestError> {
         let mut request =
             Request::builder().method(method).header("request-timeout", millis(limit));
         if let Some(key) = key {
@@ -119,7 +119,7 @@ impl Client {
         path: &str,
         last_event_id: Option<&str>,
         limit: Duration,
-    ) -> Result<Incoming, Undone> {
+    ) -> Result<Incoming, RequestError> {
         let mut request = Request::builder().header("request-timeout", millis(limit));
         if let Some(id) = last_event_id {
             request = request.header("last-event-id", id);
@@ -130,7 +130,7 @@ impl Client {
                 return Ok(answer.into_body());
             }
             let said = parsed(&read(answer).await?);
-            Err(Undone::Broken(format!("it sent something else: {said}")))
+            Err(RequestError::Broken(format!("it sent something else: {said}")))
         };
         within(limit, opening).await
     }
@@ -141,15 +141,15 @@ impl Client {
         path: &str,
         mut request: Builder,
         body: Bytes,
-    ) -> Result<Response<Incoming>, Undone> {
+    ) -> Result<Response<Incoming>, RequestError> {
         if let Some(ApiKey(key)) = &self.key {
             request = request.header(AUTHORIZATION, key);
         }
         let request = request.uri(uri(endpoint, path)?).body(Full::new(body));
-        let request = request.map_err(|error| Undone::NotSent(error.to_string()))?;
+        let request = request.map_err(|error| RequestError::NotSent(error.to_string()))?;
         self.http.request(request).await.map_err(|error| {
             let why = reason(&error);
-            if error.is_connect() { Undone::NotSent(why) } else { Undone::Broken(why) }
+            if error.is_connect() { RequestError::NotSent(why) } else { RequestError::Broken(why) }
         })
     }
 
@@ -160,7 +160,7 @@ impl Client {
         limit: Duration,
     ) -> Result<(ClusterView, Value), String> {
         let asked = self.ask_at(endpoint, &Method::GET, "/v1/cluster", None, None, limit).await;
-        let said = asked.map_err(Undone::why)?;
+        let said = asked.map_err(RequestError::why)?;
         let view = serde_json::from_value(said.clone());
         view.map(|view| (view, said)).map_err(|_| "it is not a leaderboard node".to_owned())
     }
@@ -173,21 +173,21 @@ fn millis(limit: Duration) -> String {
 
 async fn within<T>(
     limit: Duration,
-    asking: impl Future<Output = Result<T, Undone>>,
-) -> Result<T, Undone> {
-    let no_answer = |_| Undone::Broken(format!("no answer within {limit:?}"));
+    asking: impl Future<Output = Result<T, RequestError>>,
+) -> Result<T, RequestError> {
+    let no_answer = |_| RequestError::Broken(format!("no answer within {limit:?}"));
     timeout(limit + MARGIN, asking).await.map_err(no_answer)?
 }
 
 /// Reads an answer to its end: JSON, or a refusal.
-async fn read(answer: Response<Incoming>) -> Result<Bytes, Undone> {
+async fn read(answer: Response<Incoming>) -> Result<Bytes, RequestError> {
     let (head, body) = answer.into_parts();
     let body = Limited::new(body, ANSWER_BYTES_MAX).collect().await;
-    let body = body.map_err(|error| Undone::Broken(error.to_string()))?.to_bytes();
+    let body = body.map_err(|error| RequestError::Broken(error.to_string()))?.to_bytes();
     if head.status.is_success() {
         return Ok(body);
     }
-    Err(Undone::Refused(Refusal::of(head.status, &parsed(&body))))
+    Err(RequestError::Refused(Refusal::of(head.status, &parsed(&body))))
 }
 
 /// The JSON of an answer, or `null`. Other text could hold characters that a terminal obeys.
@@ -200,10 +200,10 @@ fn parsed(body: &[u8]) -> Value {
 pub(super) async fn next_frame(
     body: &mut Incoming,
     silence_max: Duration,
-) -> Result<Option<Bytes>, Undone> {
+) -> Result<Option<Bytes>, RequestError> {
     match timeout(silence_max, body.frame()).await {
-        Err(_) => Err(Undone::Broken("it is silent".to_owned())),
-        Ok(Some(Err(error))) => Err(Undone::Broken(error.to_string())),
+        Err(_) => Err(RequestError::Broken("it is silent".to_owned())),
+        Ok(Some(Err(error))) => Err(RequestError::Broken(error.to_string())),
         Ok(Some(Ok(frame))) => Ok(Some(frame.into_data().unwrap_or_default())),
         Ok(None) => Ok(None),
     }
@@ -215,11 +215,12 @@ fn connections(connector: &Connector, kept: usize) -> legacy::Client<Connector, 
 }
 
 /// The URI of a path at an address that the user or a node has given.
-fn uri(endpoint: &str, path: &str) -> Result<Uri, Undone> {
-    let endpoint: NodeAddress =
-        endpoint.parse().map_err(|error: NodeAddressError| Undone::NotSent(error.to_string()))?;
+fn uri(endpoint: &str, path: &str) -> Result<Uri, RequestError> {
+    let endpoint: NodeAddress = endpoint
+        .parse()
+        .map_err(|error: NodeAddressError| RequestError::NotSent(error.to_string()))?;
     let target: Result<PathAndQuery, _> = path.parse();
-    let target = target.map_err(|error| Undone::NotSent(error.to_string()))?;
+    let target = target.map_err(|error| RequestError::NotSent(error.to_string()))?;
     Ok(endpoint.uri(target))
 }
 

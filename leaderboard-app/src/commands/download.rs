@@ -9,7 +9,7 @@ use http_body::Body as _;
 
 use super::addresses::Policy;
 use super::client::{Client, next_frame};
-use super::undone::Undone;
+use super::request_error::RequestError;
 use super::{progress, say};
 use crate::exit::{FAILED, Failure};
 
@@ -74,9 +74,9 @@ async fn fetch(
     path: &str,
     to: &Path,
     limit: Duration,
-) -> Result<(), Undone> {
+) -> Result<(), RequestError> {
     let mut body = client.open(endpoint, path, None, limit).await?;
-    let failed = |error: io::Error| Undone::Failed(failure(to, &error));
+    let failed = |error: io::Error| RequestError::Failed(failure(to, &error));
     let mut file = BufWriter::new(File::create(to).map_err(failed)?);
     let bar = progress::of_bytes("saving", body.size_hint().exact());
     while let Some(frame) = next_frame(&mut body, SILENCE_MAX).await? {
@@ -103,9 +103,9 @@ async fn pour_from(
     path: &str,
     in_part: bool,
     limit: Duration,
-) -> Result<(), Undone> {
+) -> Result<(), RequestError> {
     let mut body = client.open(endpoint, path, None, limit).await?;
-    let failed = |why: String| Undone::Failed(Failure { exit_code: FAILED, message: why });
+    let failed = |why: String| RequestError::Failed(Failure { exit_code: FAILED, message: why });
     let mut has_begun = false;
     loop {
         let frame = match next_frame(&mut body, SILENCE_MAX).await {

@@ -20,8 +20,8 @@ use xxhash_rust::xxh3::{Xxh3, xxh3_128};
 
 use super::addresses::Policy;
 use super::client::Client;
+use super::request_error::RequestError;
 use super::scores::{encoded, name, new_key, not_ours, read};
-use super::undone::Undone;
 use super::{EndpointArgs, progress as tell, say};
 use crate::commands::progress;
 use crate::exit::{BAD_USAGE, FAILED, Failure};
@@ -373,7 +373,7 @@ impl Import<'_> {
     }
 
     /// Sends a batch until a node has decided it, also through a restart of the cluster.
-    async fn send(&self, request: Bytes, key: &str) -> Result<Bytes, Undone> {
+    async fn send(&self, request: Bytes, key: &str) -> Result<Bytes, RequestError> {
         let policy = Policy::UntilAnswered;
         let begin = Instant::now();
         let mut is_waiting = false;
@@ -437,8 +437,10 @@ impl Import<'_> {
         let season = format!("no-{name}");
         let probe = json!({ "scores": [{ "player": "-", "score": 0 }], "season": season });
         match self.send(probe.to_string().into(), key).await {
-            Err(Undone::Refused(refusal)) if refusal.code == "idempotency_key_reused" => Ok(true),
-            Err(Undone::Refused(refusal)) if refusal.code == "season_over" => Ok(false),
+            Err(RequestError::Refused(refusal)) if refusal.code == "idempotency_key_reused" => {
+                Ok(true)
+            }
+            Err(RequestError::Refused(refusal)) if refusal.code == "season_over" => Ok(false),
             Err(undone) => Err(undone.tell(self.client.guessing)),
             Ok(_) => Err(not_ours()),
         }

@@ -6,8 +6,8 @@ use http::Method;
 use serde_json::json;
 
 use super::client::Client;
+use super::request_error::RequestError;
 use super::table::{or_dash, table};
-use super::undone::Undone;
 use super::view::{ClusterView, Refusal};
 use super::{Output, progress, say};
 use crate::edge::address::NodeAddress;
@@ -144,8 +144,8 @@ async fn promote_when_ready(client: &Client, id: u64) -> Result<(), Failure> {
                 return Ok(());
             }
             // The request can be repeated until it succeeds or the operator interrupts it.
-            Err(Undone::Refused(refusal)) if goes_on(&refusal) => refusal.detail,
-            Err(Undone::Broken(why)) => why,
+            Err(RequestError::Refused(refusal)) if goes_on(&refusal) => refusal.detail,
+            Err(RequestError::Broken(why)) => why,
             Err(undone) => return Err(undone.tell(client.guessing)),
         };
         if news != told {

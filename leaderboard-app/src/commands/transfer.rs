@@ -4,8 +4,8 @@ use http::Method;
 use serde_json::json;
 
 use super::client::Client;
+use super::request_error::RequestError;
 use super::say;
-use super::undone::Undone;
 use super::view::Refusal;
 use crate::exit::{FAILED, Failure};
 
@@ -31,16 +31,16 @@ pub(super) async fn run(client: &Client, to: Option<u64>) -> Result<(), Failure>
 
 /// Corrects the refusal of a transfer to a node that is not a member. The leader refuses it like a
 /// learner, but the operator needs other advice.
-async fn about(undone: Undone, client: &Client, to: Option<u64>) -> Undone {
+async fn about(undone: RequestError, client: &Client, to: Option<u64>) -> RequestError {
     match (undone, to) {
-        (Undone::Refused(refusal), Some(to)) if refusal.code == "not_a_voter" => {
+        (RequestError::Refused(refusal), Some(to)) if refusal.code == "not_a_voter" => {
             let said = client.describe_by_leader().await;
             if !said.is_ok_and(|(view, _)| view.member(to).is_none()) {
-                return Undone::Refused(refusal);
+                return RequestError::Refused(refusal);
             }
             let (code, detail) =
                 ("unknown_member".to_owned(), format!("node {to} is not a member"));
-            Undone::Refused(Refusal { code, detail, ..refusal })
+            RequestError::Refused(Refusal { code, detail, ..refusal })
         }
         (undone, _) => undone,
     }

@@ -12,8 +12,8 @@ use tokio::time::sleep;
 
 use super::addresses::Policy;
 use super::client::{Client, next_frame};
+use super::request_error::RequestError;
 use super::scores::{Row, TopArgs, read, rows};
-use super::undone::Undone;
 use super::view::printable;
 use super::{Output, progress, say};
 use crate::exit::{FAILED, Failure};
@@ -75,7 +75,9 @@ pub(crate) async fn watch(args: &TopArgs) -> Result<(), Failure> {
             let followed = client.in_turn(Policy::UntilAnswered, |endpoint, limit| async move {
                 let before = watched.borrow().index;
                 let followed = follow(client, endpoint, args, watched, limit).await;
-                if matches!(followed, Err(Undone::Broken(_))) && watched.borrow().index != before {
+                if matches!(followed, Err(RequestError::Broken(_)))
+                    && watched.borrow().index != before
+                {
                     progress(&format!("{endpoint} stopped answering; trying the next"));
                 }
                 followed
@@ -105,7 +107,7 @@ async fn follow(
     args: &TopArgs,
     watched: &RefCell<Watched>,
     limit: Duration,
-) -> Result<(), Undone> {
+) -> Result<(), RequestError> {
     let path = args.ranking.path(&format!("stream?n={}", args.n));
     let seen = watched.borrow().index.map(|index| index.to_string());
     let mut body = client.open(endpoint, &path, seen.as_deref(), limit).await?;
@@ -113,17 +115,17 @@ async fn follow(
     while let Some(frame) = next_frame(&mut body, SILENCE_MAX).await? {
         bytes.extend_from_slice(&frame);
         if bytes.len() > EVENT_BYTES_MAX {
-            return Err(Undone::Broken("it sent something other than a ranking".to_owned()));
+            return Err(RequestError::Broken("it sent something other than a ranking".to_owned()));
         }
         while let Some(event) = next(&mut bytes) {
-            let end = args.take(&mut watched.borrow_mut(), &event).map_err(Undone::Failed)?;
+            let end = args.take(&mut watched.borrow_mut(), &event).map_err(RequestError::Failed)?;
             if let Some(why) = end {
                 progress(&why);
                 return Ok(());
             }
         }
     }
-    Err(Undone::Broken("the stream ended".to_owned()))
+    Err(RequestError::Broken("the stream ended".to_owned()))
 }
 
 /// An event of a stream: its name and its data.

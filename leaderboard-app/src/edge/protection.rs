@@ -1,5 +1,5 @@
 //! Protection of nodes and the balancer: API keys and their scopes (`keys`), rate limits per client
-//! (`rate`, and `proxies` to identify the client), connection limits (`seats`), sites whose pages
+//! (`rate`, and `proxies` to identify the client), connection limits (`client_limit`), sites whose pages
 //! may send requests (`cors`, and `csrf` for operators' requests), and encryption (`tls`).
 //!
 //! A `Guard` checks each request once, before anything else is done for it. It costs nothing if
@@ -19,17 +19,19 @@ use tokio::task::JoinSet;
 
 mod args;
 mod authorities;
+mod client_limit;
 mod cors;
 mod csrf;
 mod keys;
 mod new_key;
 mod proxies;
 mod rate;
-mod seats;
 mod tls;
 
 pub use args::ProtectionArgs;
 pub(crate) use authorities::{Authorities, HOW_TO_NAME_ONE};
+use client_limit::ClientLimit;
+pub(crate) use client_limit::ClientPermit;
 use cors::Cors;
 pub(crate) use cors::Visit;
 pub(crate) use cors::preflight_answer;
@@ -44,8 +46,6 @@ pub(crate) use proxies::Proxies;
 pub use proxies::{Network, NetworkError};
 use rate::{Limiter, Who};
 pub use rate::{RateLimit, RateLimitError};
-pub(crate) use seats::Seat;
-use seats::Seats;
 pub use tls::CertificateFiles;
 pub(crate) use tls::validity_of;
 use tls::{Stream, Tls};
@@ -104,7 +104,7 @@ pub(crate) enum ProtectionError {
 pub(crate) struct Guard {
     keys: Option<Arc<Followed<KeyRing>>>,
     limiter: Option<Limiter>,
-    seats: Option<Arc<Seats>>,
+    client_limit: Option<Arc<ClientLimit>>,
     proxies: Proxies,
     cors: Option<Cors>,
     tls: Option<Tls>,
@@ -155,10 +155,10 @@ impl Guard {
             followers.spawn(tls.remind());
         }
         let limiter = protection.rate_limit.map(Limiter::new);
-        let seats = protection.connections_per_client.map(Seats::new);
+        let client_limit = protection.connections_per_client.map(ClientLimit::new);
         let proxies = Proxies::new(protection.trusted_proxies.clone());
         let cors = Cors::new(&protection.cors_origins);
-        Ok(Self { keys, limiter, seats, proxies, cors, tls, _followers: followers })
+        Ok(Self { keys, limiter, client_limit, proxies, cors, tls, _followers: followers })
     }
 
     /// Whether clients need a key to operate the cluster.
@@ -177,10 +177,10 @@ impl Guard {
     }
 
     /// Reserves one more connection for `peer`, unless it has too many.
-    pub(crate) fn seat(&self, peer: IpAddr) -> Option<Seat> {
-        match &self.seats {
-            Some(seats) if !self.proxies.are_trusted_at(peer) => seats.take(peer),
-            _ => Some(Seat::uncounted()),
+    pub(crate) fn client_permit(&self, peer: IpAddr) -> Option<ClientPermit> {
+        match &self.client_limit {
+            Some(client_limit) if !self.proxies.are_trusted_at(peer) => client_limit.take(peer),
+            _ => Some(ClientPermit::uncounted()),
         }
     }
 

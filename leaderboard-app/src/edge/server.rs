@@ -155,11 +155,11 @@ impl Server {
             while connections.try_join_next().is_some() {}
             match listener.accept().await {
                 Ok((stream, client)) => {
-                    let Some(seat) = self.guard.seat(client.ip()) else {
+                    let Some(client_permit) = self.guard.client_permit(client.ip()) else {
                         log!(H, debug, %client, "closed a connection: its client has too many");
                         continue;
                     };
-                    let slot = limit.take(seat).await;
+                    let slot = limit.take(client_permit).await;
                     let serving =
                         self.clone().connection(stream, handler(client), Arc::clone(&slot));
                     connections.spawn(slot.serve(serving));

@@ -11,12 +11,12 @@ const SEARCH_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Logs the events of a node.
 #[derive(Debug)]
-pub(crate) struct Teller {
+pub(crate) struct EventLogger {
     nonsense: Throttle,
     search: LeaderSearch,
 }
 
-impl Teller {
+impl EventLogger {
     pub(crate) fn new() -> Self {
         Self { nonsense: Throttle::new(Duration::from_secs(1)), search: LeaderSearch::default() }
     }

@@ -22,7 +22,7 @@ use tokio_util::task::TaskTracker;
 use tonic::Streaming;
 
 use crate::error::{NotApplied, Unknown};
-use crate::groups::turns::{OfGroup, Receiver, Sender, turns};
+use crate::groups::fair_queue::{OfGroup, Receiver, Sender, turns};
 use crate::inbox::pending::{Failure, Proposal, Waiter};
 use crate::links::connect::{Backoff, FRAME_BYTES_TARGET, LinkError, connect, in_time};
 use crate::links::convert::answer_from_wire;

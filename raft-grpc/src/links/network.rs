@@ -13,7 +13,7 @@ use tonic::transport::Server;
 
 use crate::config::NodeConfig;
 use crate::error::StartError;
-use crate::groups::doors::Groups;
+use crate::groups::dispatch::Groups;
 use crate::links::connect::{
     CONNECTION_WINDOW_BYTES, KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT, STREAM_WINDOW_BYTES,
 };

@@ -27,8 +27,8 @@ use tonic::Streaming;
 use crate::clock::wall_clock;
 use crate::cluster_time::ClusterTime;
 use crate::error::Fatal;
-use crate::groups::doors::Groups;
-use crate::groups::turns::{OfGroup, Receiver, Sender, turns};
+use crate::groups::dispatch::Groups;
+use crate::groups::fair_queue::{OfGroup, Receiver, Sender, turns};
 use crate::links::connect::{
     Backoff, FRAME_BYTES_TARGET, KEEPALIVE_TIMEOUT, LinkError, LinkReport, PeerExit, connect_with,
     in_time,

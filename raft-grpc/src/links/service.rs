@@ -13,7 +13,7 @@ use tokio_util::task::TaskTracker;
 use tonic::{Request, Response, Status, Streaming};
 
 use crate::error::NotApplied;
-use crate::groups::doors::Groups;
+use crate::groups::dispatch::Groups;
 use crate::inbox::pending::{Answer, Forwarded, Proposal, Waiter};
 use crate::links::connect::{FRAME_BYTES_TARGET, GREETING_TIMEOUT};
 use crate::links::convert::{answer_to_wire, order_from_wire, order_outcome_to_wire};
@@ -138,8 +138,8 @@ impl Raft for Service {
             operation: {wanted}", visit.caller());
         let timeout = Duration::from_millis(timeout_ms).min(ORDER_TIMEOUT_MAX);
         // Ends when the driver ends, at the latest.
-        let end = match self.groups.door(GroupId(group)) {
-            Some(door) => door.orders.carry_out(&wanted, Instant::now() + timeout).await,
+        let end = match self.groups.endpoint(GroupId(group)) {
+            Some(endpoint) => endpoint.orders.carry_out(&wanted, Instant::now() + timeout).await,
             None => Err(OrderError::NotLeader { leader: None }),
         };
         let (welcome, outcome) = (self.identity.welcome(), order_outcome_to_wire(end));
@@ -310,11 +310,11 @@ impl Forwarding {
 
     /// Queues a proposal, or refuses it at once if the queue is full.
     fn propose(&self, group: GroupId, command: bytes::Bytes, waiter: Waiter) {
-        let Some(door) = self.groups.door(group) else { return waiter.send_away() };
-        if let Err(why) = door.accepts.check(&command) {
+        let Some(endpoint) = self.groups.endpoint(group) else { return waiter.send_away() };
+        if let Err(why) = endpoint.accepts.check(&command) {
             return waiter.answer(Err(why.into()));
         }
-        match door.proposals.try_send(Proposal { command, waiter }) {
+        match endpoint.proposals.try_send(Proposal { command, waiter }) {
             Ok(()) => {}
             Err(Refused::Full(proposal)) => proposal.waiter.answer(Err(NotApplied::Busy.into())),
             Err(Refused::Closed(proposal)) => proposal.waiter.send_away(),

@@ -92,20 +92,20 @@ impl Drop for StatusGauges {
 }
 
 /// The metrics of proposals and reads in this process.
-pub(crate) struct Doors {
+pub(crate) struct RequestMeters {
     proposal: Histogram,
     read_index: Histogram,
     not_applied: Counter,
     unknown: Counter,
 }
 
-impl std::fmt::Debug for Doors {
+impl std::fmt::Debug for RequestMeters {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Doors").finish_non_exhaustive()
+        f.debug_struct("RequestMeters").finish_non_exhaustive()
     }
 }
 
-impl Doors {
+impl RequestMeters {
     pub(crate) fn new() -> Self {
         describe();
         let failed = |outcome: &'static str| {

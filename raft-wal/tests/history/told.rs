@@ -239,12 +239,12 @@ fn metrics_are_there_from_the_start_and_count_syncs() {
 }
 
 /// Reports when the preparation of a segment begins, and waits for its outcome.
-struct Asked {
+struct HeldSpare {
     begun: SyncSender<()>,
     end: Mutex<Receiver<io::Result<()>>>,
 }
 
-impl Meddler for Asked {
+impl Meddler for HeldSpare {
     fn create(&self) -> io::Result<()> {
         if std::thread::current().name() != Some("wal-spare") {
             return Ok(());
@@ -258,7 +258,7 @@ impl Meddler for Asked {
 #[test]
 fn a_full_disk_is_told_once_and_so_is_room() {
     let ((begun, begins), (end, ends)) = (sync_channel(9), channel());
-    let disk = Between::on(&SimDisk::new(1), Arc::new(Asked { begun, end: Mutex::new(ends) }));
+    let disk = Between::on(&SimDisk::new(1), Arc::new(HeldSpare { begun, end: Mutex::new(ends) }));
     let (done, completions) = channel();
     let tell = move |it| drop(done.send(it));
     let (collector, wal) = open_with(disk, config(), tell);

@@ -5,7 +5,7 @@ use std::net::Ipv4Addr;
 use std::process::Command;
 
 use crate::real::Result;
-use crate::real::cluster::Place;
+use crate::real::cluster::Network;
 
 /// This variable is set for the process that runs in its own namespaces.
 const INSIDE: &str = "NETWORKS_INSIDE";
@@ -83,9 +83,9 @@ impl Wires {
     }
 
     /// The places of the nodes.
-    pub(crate) fn places(&self) -> Vec<Place> {
+    pub(crate) fn places(&self) -> Vec<Network> {
         let under = |id| ["ip", "netns", "exec", &format!("n{id}")].map(str::to_owned).to_vec();
-        (1..=self.nodes).map(|id| Place { ip: self.ip(id), under: under(id) }).collect()
+        (1..=self.nodes).map(|id| Network { ip: self.ip(id), under: under(id) }).collect()
     }
 
     /// Drops everything that `from` sends to `to`. Neither of them gets an error, as if a switch

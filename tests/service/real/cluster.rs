@@ -28,7 +28,7 @@ const PORT_TAKEN: &str = "cannot listen on";
 
 /// The network of a node.
 #[allow(dead_code, reason = "not every test has networks")]
-pub(crate) struct Place {
+pub(crate) struct Network {
     pub(crate) ip: Ipv4Addr,
     /// The command prefix that runs a program there.
     pub(crate) under: Vec<String>,
@@ -70,7 +70,7 @@ impl Cluster {
     #[allow(dead_code, reason = "not every test has networks")]
     pub(crate) async fn start_at(
         keep: &Path,
-        places: &[Place],
+        places: &[Network],
         balancer: SocketAddr,
     ) -> Result<Self> {
         let http: Vec<SocketAddr> = places.iter().map(|place| (place.ip, 8081).into()).collect();

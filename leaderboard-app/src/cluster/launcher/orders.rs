@@ -52,7 +52,7 @@ impl Launcher<'_> {
         });
         let state = LauncherStatus {
             nodes: nodes.collect(),
-            can_cut: self.wires.is_some(),
+            can_cut: self.relays.is_some(),
             load: self.load.score(),
             refused: done.err(),
         };
@@ -138,17 +138,17 @@ impl Launcher<'_> {
     }
 
     fn cut(&mut self, id: u16, turn: Turn) -> Result<(), String> {
-        let Some(wires) = &self.wires else {
+        let Some(relays) = &self.relays else {
             return Err("no node can be cut off: that needs Linux, and no --direct".to_owned());
         };
         if !self.plan.nodes().any(|known| known == id) {
             return Err(self.not_running(Member::Node(id)));
         }
-        let is_cut = turn.from(wires.is_cut(id));
-        if is_cut == wires.is_cut(id) {
+        let is_cut = turn.from(relays.is_cut(id));
+        if is_cut == relays.is_cut(id) {
             return Ok(());
         }
-        wires.cut(id, is_cut);
+        relays.cut(id, is_cut);
         let led = self.is_away(id, is_cut);
         match is_cut {
             true => {
@@ -171,7 +171,7 @@ impl Launcher<'_> {
     }
 
     pub(super) fn is_cut(&self, id: u16) -> bool {
-        self.wires.as_ref().is_some_and(|wires| wires.is_cut(id))
+        self.relays.as_ref().is_some_and(|relays| relays.is_cut(id))
     }
 
     fn not_running(&self, member: Member) -> String {

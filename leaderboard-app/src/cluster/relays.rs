@@ -55,12 +55,12 @@ pub(crate) struct End {
 
 /// All relays. They run until this is dropped.
 #[derive(Debug)]
-pub(crate) struct Wires {
+pub(crate) struct Relays {
     nodes: watch::Sender<Nodes>,
     _relays: JoinSet<()>,
 }
 
-impl Wires {
+impl Relays {
     pub(crate) async fn lay(ends: impl IntoIterator<Item = End>) -> io::Result<Self> {
         let nodes = watch::Sender::default();
         let mut relays = JoinSet::new();
@@ -234,7 +234,7 @@ mod tests {
     const PATIENCE: Duration = Duration::from_secs(20);
 
     /// An echo server as node 1, and a connection to it from this process, which is node 2.
-    async fn wired() -> (Wires, TcpStream) {
+    async fn wired() -> (Relays, TcpStream) {
         let any = SocketAddr::from(([127, 0, 0, 1], 0));
         let node = TcpListener::bind(any).await.unwrap();
         let listens = node.local_addr().unwrap();
@@ -247,9 +247,9 @@ mod tests {
             }
         });
         let relay = TcpListener::bind(any).await.unwrap().local_addr().unwrap();
-        let wires = Wires::lay([End { node: 1, relay, listens }]).await.unwrap();
-        wires.runs(2, std::process::id());
-        (wires, TcpStream::connect(relay).await.unwrap())
+        let relays = Relays::lay([End { node: 1, relay, listens }]).await.unwrap();
+        relays.runs(2, std::process::id());
+        (relays, TcpStream::connect(relay).await.unwrap())
     }
 
     async fn hears_back(call: &mut TcpStream) -> bool {
@@ -260,10 +260,10 @@ mod tests {
     #[tokio::test]
     async fn whoever_is_cut_off_neither_hears_nor_is_heard_until_it_is_connected_again() {
         for cut in [1, 2] {
-            let (wires, mut call) = wired().await;
+            let (relays, mut call) = wired().await;
             assert!(hears_back(&mut call).await);
-            wires.cut(cut, true);
-            assert!(wires.is_cut(cut));
+            relays.cut(cut, true);
+            assert!(relays.is_cut(cut));
             // A new connection ends without an answer, which shows that the cut has taken effect.
             let mut other = TcpStream::connect(call.peer_addr().unwrap()).await.unwrap();
             let ended = timeout(PATIENCE, other.read(&mut [0])).await.expect("it is hung up on");
@@ -275,7 +275,7 @@ mod tests {
                 assert!(hears_back(&mut other).await);
             }
             assert!(call.try_read(&mut [0]).is_err(), "nothing comes back from {cut}");
-            wires.cut(cut, false);
+            relays.cut(cut, false);
             let mut late = [0];
             timeout(PATIENCE, call.read_exact(&mut late)).await.unwrap().unwrap();
             assert_eq!(&late, b"!");
@@ -289,7 +289,7 @@ mod tests {
         let node = TcpListener::bind(any).await.unwrap();
         let listens = node.local_addr().unwrap();
         let relay = TcpListener::bind(any).await.unwrap().local_addr().unwrap();
-        let _wires = Wires::lay([End { node: 1, relay, listens }]).await.unwrap();
+        let _wires = Relays::lay([End { node: 1, relay, listens }]).await.unwrap();
         drop(node);
         let until = async |listens| {
             while TcpStream::connect(relay).await.is_ok() != listens {
@@ -303,8 +303,8 @@ mod tests {
 
     #[tokio::test]
     async fn others_are_not_concerned() {
-        let (wires, mut call) = wired().await;
-        wires.cut(3, true);
+        let (relays, mut call) = wired().await;
+        relays.cut(3, true);
         assert!(hears_back(&mut call).await);
     }
 }

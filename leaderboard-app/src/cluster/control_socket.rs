@@ -24,14 +24,14 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
 /// A request: one line, as in the terminal. An empty line only asks for the status.
 #[derive(Debug)]
-pub(crate) struct Wish {
+pub(crate) struct PageRequest {
     pub(crate) line: String,
     /// Receives the document for the page.
     pub(crate) answer: oneshot::Sender<String>,
 }
 
 /// Listens for requests, and serves one connection after the other.
-pub(crate) fn listen(socket: &Path) -> io::Result<mpsc::Receiver<Wish>> {
+pub(crate) fn listen(socket: &Path) -> io::Result<mpsc::Receiver<PageRequest>> {
     // A killed launcher may have left its socket; the data directory belongs to this one.
     match fs::remove_file(socket) {
         Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
@@ -52,12 +52,12 @@ pub(crate) fn listen(socket: &Path) -> io::Result<mpsc::Receiver<Wish>> {
     Ok(received)
 }
 
-async fn serve(stream: UnixStream, wishes: &mpsc::Sender<Wish>) -> io::Result<()> {
+async fn serve(stream: UnixStream, wishes: &mpsc::Sender<PageRequest>) -> io::Result<()> {
     let mut stream = BufReader::new(stream);
     let mut line = String::new();
     (&mut stream).take(LINE_BYTES_MAX).read_line(&mut line).await?;
     let (answer, answered) = oneshot::channel();
-    let wish = Wish { line: line.trim().to_owned(), answer };
+    let wish = PageRequest { line: line.trim().to_owned(), answer };
     wishes.send(wish).await.map_err(|_| ErrorKind::BrokenPipe)?;
     let answer = answered.await.map_err(|_| ErrorKind::BrokenPipe)?;
     stream.write_all(answer.as_bytes()).await
@@ -82,7 +82,7 @@ mod tests {
         fs::write(&socket, "left behind").unwrap();
         let mut wishes = listen(&socket).unwrap();
         tokio::spawn(async move {
-            while let Some(Wish { line, answer }) = wishes.recv().await {
+            while let Some(PageRequest { line, answer }) = wishes.recv().await {
                 let _ = answer.send(format!("{} bytes", line.len()));
             }
         });

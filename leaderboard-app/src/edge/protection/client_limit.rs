@@ -8,22 +8,22 @@ use super::rate::Who;
 
 /// Counts the connections of each address. It holds no more addresses than there are connections.
 #[derive(Debug)]
-pub(super) struct Seats {
+pub(super) struct ClientLimit {
     each_max: u32,
     taken: Mutex<HashMap<Who<'static>, u32>>,
 }
 
 /// Counts one connection until dropped.
 #[derive(Debug)]
-pub(crate) struct Seat(Option<(Arc<Seats>, Who<'static>)>);
+pub(crate) struct ClientPermit(Option<(Arc<ClientLimit>, Who<'static>)>);
 
-impl Seats {
+impl ClientLimit {
     pub(super) fn new(each_max: u32) -> Arc<Self> {
         Arc::new(Self { each_max, taken: Mutex::default() })
     }
 
     /// Counts one more connection of this address; `None` if it has reached the limit.
-    pub(super) fn take(self: &Arc<Self>, address: IpAddr) -> Option<Seat> {
+    pub(super) fn take(self: &Arc<Self>, address: IpAddr) -> Option<ClientPermit> {
         let who = Who::at(address);
         let mut taken = self.taken();
         let own = taken.entry(who).or_default();
@@ -32,7 +32,7 @@ impl Seats {
             return None;
         }
         *own += 1;
-        Some(Seat(Some((Arc::clone(self), who))))
+        Some(ClientPermit(Some((Arc::clone(self), who))))
     }
 
     fn taken(&self) -> MutexGuard<'_, HashMap<Who<'static>, u32>> {
@@ -41,17 +41,17 @@ impl Seats {
     }
 }
 
-impl Seat {
+impl ClientPermit {
     /// For a connection that is not counted.
     pub(crate) const fn uncounted() -> Self {
         Self(None)
     }
 }
 
-impl Drop for Seat {
+impl Drop for ClientPermit {
     fn drop(&mut self) {
-        let Some((seats, who)) = self.0.take() else { return };
-        let mut taken = seats.taken();
+        let Some((client_limit, who)) = self.0.take() else { return };
+        let mut taken = client_limit.taken();
         if let Some(own) = taken.get_mut(&who) {
             *own -= 1;
             if *own == 0 {
@@ -67,14 +67,14 @@ mod tests {
 
     #[test]
     fn each_address_has_its_places_and_gives_them_back() {
-        let seats = Seats::new(2);
-        let take = |address: &str| seats.take(address.parse().unwrap());
+        let client_limit = ClientLimit::new(2);
+        let take = |address: &str| client_limit.take(address.parse().unwrap());
         let own = [take("10.0.0.1"), take("::ffff:10.0.0.1")];
         assert!(own.iter().all(Option::is_some));
         assert!(take("10.0.0.1").is_none());
         assert!(take("10.0.0.2").is_some());
         drop(own);
         assert!(take("10.0.0.1").is_some());
-        assert!(seats.taken().is_empty(), "nobody who has gone is remembered");
+        assert!(client_limit.taken().is_empty(), "nobody who has gone is remembered");
     }
 }

@@ -5,7 +5,7 @@ use crate::exit::{FAILED, Failure};
 
 /// Why a request was not carried out.
 #[derive(Debug)]
-pub(super) enum Undone {
+pub(super) enum RequestError {
     /// It was not sent, or may be sent again. After several addresses, each has a line.
     NotSent(String),
     /// It was sent, and there is no answer.
@@ -16,7 +16,7 @@ pub(super) enum Undone {
     Failed(Failure),
 }
 
-impl Undone {
+impl RequestError {
     /// Whether the request may have been carried out.
     pub(super) fn is_unknown(&self) -> bool {
         match self {
@@ -120,7 +120,7 @@ mod tests {
                 may_try_again: false,
                 unknown,
             };
-            Undone::Refused(refusal).tell(true).message
+            RequestError::Refused(refusal).tell(true).message
         };
         for (code, unknown, told) in [
             ("no_leader", false, "`leaderboard status`"),
@@ -133,7 +133,7 @@ mod tests {
             assert!(message.starts_with("The detail.\n") && message.contains(told), "{message}");
         }
         assert_eq!(refused("internal", false), "The detail.");
-        let nobody = Undone::NotSent("127.0.0.1:1: connection refused".to_owned());
+        let nobody = RequestError::NotSent("127.0.0.1:1: connection refused".to_owned());
         let message = nobody.tell(true).message;
         assert!(message.contains("connection refused\nIs the cluster running?"), "{message}");
         assert!(message.contains("`leaderboard cluster` starts one"), "{message}");

@@ -27,12 +27,12 @@ const PATIENCE: Duration = Duration::from_millis(10);
 /// The groups that run here.
 #[derive(Debug, Default)]
 pub(crate) struct Groups {
-    doors: RwLock<BTreeMap<GroupId, Arc<Door>>>,
+    endpoints: RwLock<BTreeMap<GroupId, Arc<GroupEndpoint>>>,
 }
 
 /// The queues of one group for everything that other nodes send to it.
 #[derive(Debug)]
-pub(crate) struct Door {
+pub(crate) struct GroupEndpoint {
     pub(crate) frames: mpsc::Sender<Vec<Envelope>>,
     pub(crate) gone: mpsc::Sender<NodeId>,
     /// The applied indexes of the peers' state machines.
@@ -49,42 +49,42 @@ pub(crate) struct Door {
 
 impl Groups {
     /// Registers a group that runs here from now on.
-    pub(crate) fn open(&self, group: GroupId, door: Door) {
-        let mut doors = self.doors.write().unwrap_or_else(PoisonError::into_inner);
-        doors.insert(group, Arc::new(door));
+    pub(crate) fn open(&self, group: GroupId, endpoint: GroupEndpoint) {
+        let mut endpoints = self.endpoints.write().unwrap_or_else(PoisonError::into_inner);
+        endpoints.insert(group, Arc::new(endpoint));
     }
 
     /// Removes a group that no longer runs here.
     pub(crate) fn close(&self, group: GroupId) {
-        self.doors.write().unwrap_or_else(PoisonError::into_inner).remove(&group);
+        self.endpoints.write().unwrap_or_else(PoisonError::into_inner).remove(&group);
     }
 
     /// The queues of a group, if it runs here.
-    pub(crate) fn door(&self, group: GroupId) -> Option<Arc<Door>> {
-        self.doors.read().unwrap_or_else(PoisonError::into_inner).get(&group).cloned()
+    pub(crate) fn endpoint(&self, group: GroupId) -> Option<Arc<GroupEndpoint>> {
+        self.endpoints.read().unwrap_or_else(PoisonError::into_inner).get(&group).cloned()
     }
 
     /// Whether only one group runs here, so that no other one has to wait.
     fn is_single(&self) -> bool {
-        self.doors.read().unwrap_or_else(PoisonError::into_inner).len() == 1
+        self.endpoints.read().unwrap_or_else(PoisonError::into_inner).len() == 1
     }
 
     /// Notifies all groups that the process of a peer has ended.
     pub(crate) fn tell_gone(&self, peer: NodeId) {
-        for door in self.doors.read().unwrap_or_else(PoisonError::into_inner).values() {
-            let _ = door.gone.try_send(peer); // If this is lost, an election begins later.
+        for endpoint in self.endpoints.read().unwrap_or_else(PoisonError::into_inner).values() {
+            let _ = endpoint.gone.try_send(peer); // If this is lost, an election begins later.
         }
     }
 
     /// The applied index of a group's state machine, if the group runs here.
     pub(crate) fn applied(&self, group: GroupId) -> Option<LogIndex> {
-        self.door(group).map(|door| door.base.max(*door.applied.borrow()))
+        self.endpoint(group).map(|endpoint| endpoint.base.max(*endpoint.applied.borrow()))
     }
 
     /// Notifies a group of the applied index of a peer's state machine.
     pub(crate) fn tell_applied(&self, group: GroupId, peer: NodeId, index: LogIndex) {
-        if let Some(door) = self.door(group) {
-            let _ = door.peers_applied.try_send((peer, index)); // Sent again soon.
+        if let Some(endpoint) = self.endpoint(group) {
+            let _ = endpoint.peers_applied.try_send((peer, index)); // Sent again soon.
         }
     }
 
@@ -98,8 +98,8 @@ impl Groups {
         let patience_ends = Instant::now() + PATIENCE;
         for (group, own) in by_group {
             let count = own.len() as u64;
-            let is_delivered = match self.door(group) {
-                Some(door) => door.take_in(own, || self.is_single(), patience_ends).await,
+            let is_delivered = match self.endpoint(group) {
+                Some(endpoint) => endpoint.take_in(own, || self.is_single(), patience_ends).await,
                 None => false,
             };
             if !is_delivered {
@@ -110,8 +110,8 @@ impl Groups {
     }
 }
 
-impl Door {
-    /// Creates the door to these queues. The state machine was at `base` at the start, and
+impl GroupEndpoint {
+    /// Creates the endpoint for these queues. The state machine was at `base` at the start, and
     /// `applied` is its index since.
     pub(crate) fn new(
         senders: Senders,
@@ -177,7 +177,7 @@ mod tests {
         let (proposals, _) = queue(1, 1);
         let orders = Orders::new(mpsc::channel(1).0);
         let is_behind = AtomicBool::new(false);
-        let door = Door {
+        let endpoint = GroupEndpoint {
             frames,
             gone: mpsc::channel(1).0,
             peers_applied: mpsc::channel(1).0,
@@ -188,7 +188,7 @@ mod tests {
             accepts: Accepts { command_bytes_max: 1, knows: |_| true },
             is_behind,
         };
-        groups.open(GroupId(group), door);
+        groups.open(GroupId(group), endpoint);
         inbox
     }
 
