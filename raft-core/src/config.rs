@@ -79,7 +79,8 @@ pub struct Config {
     pub lease_clock_drift_ppm: Option<u32>,
     /// Whether a follower's request for a read index counts as its confirmation of the leader. Among
     /// three voters, a linearizable read at a follower then takes two messages instead of six. It
-    /// relies on no clock, and may differ between members. Off by default, as in thesis §6.4.
+    /// relies on no clock, and may differ between members. Off by default, as in thesis §6.4;
+    /// raft-grpc turns it on.
     pub read_requests_confirm: bool,
 }
 

@@ -92,7 +92,7 @@ fn what_has_passed_when_an_alarm_rings_is_over() {
             assert!(later.deadline() == Alarm::ORIGIN || later.deadline() > alarm.rings_at());
             // A follower whose disk hangs no longer waits for its election.
             let hangs = alarm >= Alarm::Disk && node.status().durable < node.status().last.index;
-            if !hangs {
+            if !hangs || node.role().0 == raft_core::RoleKind::Leader {
                 assert_eq!(later.deadline() == Alarm::ORIGIN, node.deadline() <= alarm.rings_at());
             }
         }

@@ -235,6 +235,19 @@ fn a_follower_s_question_confirms_only_in_its_term_after_a_commit() {
     assert_eq!([0, 1, 2].map(|term| answers_at_once(&mut stand, 2, term)), [false, true, false]);
 }
 
+/// The index of the answer is committed, but only entries that the leader has sent are known to be
+/// its own.
+#[test]
+fn the_answer_to_a_confirming_question_brings_the_commit_index() {
+    let mut stand = Stand::start(confirming(), Restored::empty(voters(&[1, 2, 3])));
+    stand.hear(2, 1, append(at(0, 0), entries(1, &[1, 1]), 0));
+    stand.hear(3, 2, heartbeat(at(1, 1), 0));
+    stand.read(Linearizable).unwrap();
+    let ticket = QuestionId { life: 1, number: 1 };
+    stand.hear(3, 2, Message::ReadIndexReply { ticket, index: Some(LogIndex(2)) });
+    assert_eq!((stand.commit(), &stand.reads[..]), (1, &[served(1, 2)][..]));
+}
+
 /// §6.4: a follower repeats a request without an answer. A node that does not lead refuses it. The
 /// follower ignores answers to requests from before its restart.
 #[test]

@@ -263,6 +263,10 @@ impl Node {
         for id in answered {
             self.answer_read(Asker::Here(id), index.ok_or(ReadRefused::LeadershipLost));
         }
+        // Without a round, no heartbeat has brought the commit index that these reads wait for.
+        if let Some(index) = index.filter(|_| self.config.read_requests_confirm) {
+            self.learn_commit_index(index);
+        }
     }
 }
 
