@@ -134,7 +134,7 @@ impl Outbox {
     }
 
     /// Writes all frames until the outbox is closed and empty, then closes its half of the
-    /// connection.
+    /// connection. If this is cancelled, the connection may stay open until the outbox is dropped.
     pub(super) async fn write_to(
         &self,
         connection: impl AsyncWrite + Send + 'static,
@@ -179,10 +179,11 @@ impl Outbox {
             if closed {
                 return connection.shutdown().await;
             }
-            if writing.capacity() > KEPT_BYTES_MAX {
+            writing.clear();
+            // Unlike `capacity`, this counts the bytes that early writes have passed.
+            if writing.try_reclaim(KEPT_BYTES_MAX + 1) {
                 writing = BytesMut::new();
             }
-            writing.clear();
         }
     }
 }
@@ -193,6 +194,21 @@ mod tests {
 
     use super::super::Frames;
     use super::*;
+
+    /// As with TLS, the bytes of an early write stay in a buffer, and no later frame comes.
+    #[tokio::test]
+    async fn an_early_write_is_flushed() {
+        let (near, far) = tokio::io::duplex(1 << 20);
+        let outbox = std::sync::Arc::new(Outbox::default());
+        let writing = std::sync::Arc::clone(&outbox);
+        tokio::spawn(async move { writing.write_to(tokio::io::BufWriter::new(near)).await });
+        while outbox.frames().idle.is_none() {
+            tokio::task::yield_now().await;
+        }
+        (0..EARLY_WRITE_FRAMES).for_each(|_| assert!(outbox.put(1, |_| {})));
+        assert!(outbox.frames().bytes.is_empty());
+        assert!(timeout(STALL_MAX, Frames::new(far).next()).await.unwrap().unwrap().is_some());
+    }
 
     /// The smaller connection takes only a part of an early write, which ends within a frame.
     #[tokio::test]
