@@ -18,7 +18,7 @@
 //!    that requests share (`trunk_slot`, `crate::edge::trunk`) or over a separate one (`client`);
 //!    `tried` interprets their answers; `budget` limits retries; `reply` streams the answer to the
 //!    client.
-//! 5. `nodes` and `health` track which nodes answer, from requests and from probes; `standing`
+//! 5. `nodes` and `health` track which nodes answer, from requests and from probes; `ejection`
 //!    holds the result for one node; `rotation` picks the next node; `members` notices nodes that
 //!    join or leave the cluster.
 //! 6. `status` and `meters` serve `GET /lb/status`, `GET /lb/cluster` and `GET /lb/metrics`.

@@ -124,10 +124,10 @@ impl Host {
         group: GroupId,
         machine: S,
     ) -> Result<(RaftHandle<S>, NodeTask), StartError> {
-        let life = self.enter(group)?;
+        let stop_tokens = self.enter(group)?;
         // If the start fails, the group may be started again.
-        let unless_started = life.stopped.clone().drop_guard();
-        let started = self.bring_to_life(group, life, machine).await;
+        let unless_started = stop_tokens.stopped.clone().drop_guard();
+        let started = self.bring_to_life(group, stop_tokens, machine).await;
         if started.is_ok() {
             unless_started.disarm();
         } else {
@@ -140,13 +140,14 @@ impl Host {
     async fn bring_to_life<S: StateMachine>(
         &self,
         group: GroupId,
-        life: StopTokens,
+        stop_tokens: StopTokens,
         machine: S,
     ) -> Result<(RaftHandle<S>, NodeTask), StartError> {
         let disk = self.disk_of(group).await?;
         let open = move |config: WalConfig, done| Wal::open_on(disk, config, done);
         let host = self.network.identity.directory();
-        let recovered = Recovered::open(&self.config, group, life, Box::new(open), host).await;
+        let recovered =
+            Recovered::open(&self.config, group, stop_tokens, Box::new(open), host).await;
         let recovered = recovered.inspect_err(|error| {
             tracing::error!(node = %self.config.id, group = group.0, "cannot start a group: {error}");
         })?;
@@ -173,12 +174,12 @@ impl Host {
     /// Ensures that a group runs only once at a time.
     fn enter(&self, group: GroupId) -> Result<StopTokens, StartError> {
         let mut groups = self.groups();
-        if groups.get(&group).is_some_and(|life| !life.stopped.is_cancelled()) {
+        if groups.get(&group).is_some_and(|stop_tokens| !stop_tokens.stopped.is_cancelled()) {
             return Err(StartError::GroupRuns(group));
         }
-        let life = StopTokens::default();
-        groups.insert(group, life.clone());
-        Ok(life)
+        let stop_tokens = StopTokens::default();
+        groups.insert(group, stop_tokens.clone());
+        Ok(stop_tokens)
     }
 
     /// Removes the configured members, which stood for those of group 0, if only other groups run.
@@ -187,7 +188,7 @@ impl Host {
         let first = GroupId(0);
         // Locked until the end, so that group 0 cannot start meanwhile.
         let groups = self.groups();
-        let lives = |life: &StopTokens| !life.stopped.is_cancelled();
+        let lives = |stop_tokens: &StopTokens| !stop_tokens.stopped.is_cancelled();
         if groups.values().any(lives) && !groups.get(&first).is_some_and(lives) {
             self.network.leave_group(first);
         }
@@ -200,10 +201,10 @@ impl Host {
     /// stop it for good, [remove](RaftHandle::remove_member) it from the group first. The log stays
     /// in the directory, and the group continues from it when it is started again.
     pub async fn stop_group(&self, group: GroupId) {
-        let life = self.groups().get(&group).cloned();
-        if let Some(life) = life {
-            life.draining.cancel();
-            life.stopped.cancelled().await;
+        let stop_tokens = self.groups().get(&group).cloned();
+        if let Some(stop_tokens) = stop_tokens {
+            stop_tokens.draining.cancel();
+            stop_tokens.stopped.cancelled().await;
         }
     }
 
@@ -228,9 +229,9 @@ impl Host {
     pub async fn shutdown(self) {
         self.draining.cancel();
         let lives: Vec<StopTokens> = self.groups().values().cloned().collect();
-        lives.iter().for_each(|life| life.draining.cancel());
-        for life in lives {
-            life.stopped.cancelled().await;
+        lives.iter().for_each(|stop_tokens| stop_tokens.draining.cancel());
+        for stop_tokens in lives {
+            stop_tokens.stopped.cancelled().await;
         }
         self.network.end().await;
         if close_in_time(move || drop(self.disk)).await.is_err() {

@@ -41,7 +41,7 @@ use crate::telemetry::meters::{RequestMeters, apply_seconds};
 #[derive(Debug)]
 #[must_use = "wait for it, to learn why the node stopped"]
 pub struct NodeTask {
-    life: JoinHandle<Result<(), Fatal>>,
+    stop_tokens: JoinHandle<Result<(), Fatal>>,
 }
 
 impl NodeTask {
@@ -50,7 +50,7 @@ impl NodeTask {
     /// # Errors
     /// The reason why the node had to stop.
     pub async fn wait(self) -> Result<(), Fatal> {
-        match self.life.await {
+        match self.stop_tokens.await {
             Ok(end) => end,
             Err(error) if error.is_panic() => Err(Fatal::Bug),
             Err(_cancelled) => Ok(()), // The runtime is being shut down.
@@ -107,7 +107,7 @@ async fn launch<S: StateMachine>(
     let identity = introduce(&config, security, recovered.directory);
     recovered.enter(&identity);
     let network = Network::new(&identity, recovered.members(), local_addr);
-    let draining = recovered.life.draining.clone();
+    let draining = recovered.stop_tokens.draining.clone();
     let (handle, task) = recovered.run(&config, stages, &network, true);
     // Only now can the node handle incoming messages.
     network.serve(listener, draining);
@@ -126,7 +126,7 @@ pub(crate) struct StopTokens {
 /// A group whose log was read, and which does not run yet.
 pub(crate) struct Recovered {
     group: GroupId,
-    life: StopTokens,
+    stop_tokens: StopTokens,
     clock: Clock,
     senders: Senders,
     inbox: Inbox,
@@ -150,13 +150,13 @@ impl Recovered {
     pub(crate) async fn open(
         config: &NodeConfig,
         group: GroupId,
-        life: StopTokens,
+        stop_tokens: StopTokens,
         open: OpenLog,
         host: Option<DirectoryId>,
     ) -> Result<Self, StartError> {
         let clock = Clock::start();
         let (applied, watch_applied) = watch::channel(LogIndex::default());
-        let (senders, inbox) = inbox(watch_applied, life.draining.clone());
+        let (senders, inbox) = inbox(watch_applied, stop_tokens.draining.clone());
         let opened = open_log(config, group, open, senders.completions.clone()).await?;
         let Opened { wal, restored, identity, report } = opened;
         let dir = config.data_dir.display();
@@ -173,7 +173,7 @@ impl Recovered {
         let directory = identity.incarnation;
         Ok(Self {
             group,
-            life,
+            stop_tokens,
             clock,
             senders,
             inbox,
@@ -224,8 +224,10 @@ impl Recovered {
         network: &Arc<Network>,
         is_alone: bool,
     ) -> (RaftHandle<S>, NodeTask) {
-        let Self { group, life, clock, senders, inbox, applied, wal, mut node, lost, .. } = self;
-        let StopTokens { draining, stopped } = life;
+        let Self {
+            group, stop_tokens, clock, senders, inbox, applied, wal, mut node, lost, ..
+        } = self;
+        let StopTokens { draining, stopped } = stop_tokens;
         let Stages { machine, base, apply, snapshots, state_length_min } = stages;
         node.assume_snapshot_length(state_length_min);
         let orders = Orders::new(senders.orders.clone());
@@ -275,7 +277,7 @@ impl Recovered {
             is_alone,
             stopped: stopped.clone(),
         };
-        let life = ending.spawn(driver);
+        let stop_tokens = ending.spawn(driver);
         let shared = Shared {
             time: Arc::clone(&network.links.time),
             machine,
@@ -290,7 +292,7 @@ impl Recovered {
             draining,
             stopped,
         };
-        (RaftHandle::new(shared), NodeTask { life })
+        (RaftHandle::new(shared), NodeTask { stop_tokens })
     }
 }
 

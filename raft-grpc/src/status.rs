@@ -97,7 +97,7 @@ pub(crate) struct Publisher {
     status: watch::Sender<NodeStatus>,
     leadership: watch::Sender<Leadership>,
     chronicle: Chronicle,
-    standing: StatusGauges,
+    gauges: StatusGauges,
     is_urgent: bool,
     last: Moment,
     due: Option<Moment>,
@@ -131,7 +131,7 @@ impl Publisher {
             status,
             leadership,
             chronicle,
-            standing: StatusGauges::new(label),
+            gauges: StatusGauges::new(label),
             is_urgent: false,
             last: Moment::default(),
             due: None,
@@ -157,7 +157,7 @@ impl Publisher {
             Event::Role { leader, term, .. } => {
                 let leader = *leader;
                 if let Some(leader) = leader {
-                    self.standing.leader(*term, leader);
+                    self.gauges.leader(*term, leader);
                 }
                 self.leadership.send_if_modified(|leadership| {
                     let now = Leadership { leader, ..*leadership };
@@ -199,7 +199,7 @@ impl Publisher {
         let was_removed = was_removed(&raft);
         self.due = (!is_led || was_removed).then(|| now.after(SILENCE_INTERVAL));
         let log = LogStatus::of(wal, self.lost, &raft);
-        self.standing.tell(&raft);
+        self.gauges.tell(&raft);
         // A removed node still knows its last leader, so requests check whether that leader still
         // sends to it.
         let is_left_out = was_removed || links.is_called_a_stranger();

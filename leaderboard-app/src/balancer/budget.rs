@@ -65,11 +65,11 @@ struct SlidingWindow {
     /// When the newest step began.
     begun: Instant,
     newest: usize,
-    steps: [Bucket; STEPS],
+    steps: [StepCounts; STEPS],
 }
 
 #[derive(Clone, Copy, Debug, Default)]
-struct Bucket {
+struct StepCounts {
     requests: u64,
     retries: u64,
 }
@@ -77,7 +77,7 @@ struct Bucket {
 impl RetryBudget {
     /// Allows retries up to this percentage of the requests.
     fn new(percent: u32, now: Instant) -> Self {
-        let window = SlidingWindow { begun: now, newest: 0, steps: [Bucket::default(); STEPS] };
+        let window = SlidingWindow { begun: now, newest: 0, steps: [StepCounts::default(); STEPS] };
         Self { percent, window: Mutex::new(window), denied: AtomicU64::new(0) }
     }
 
@@ -119,11 +119,11 @@ impl RetryBudget {
 
 impl SlidingWindow {
     /// The current step, after clearing those that have left the window.
-    fn step(&mut self, now: Instant) -> &mut Bucket {
+    fn step(&mut self, now: Instant) -> &mut StepCounts {
         let passed = now.saturating_duration_since(self.begun).as_secs();
         for _ in 0..passed.min(STEPS as u64) {
             self.newest = (self.newest + 1) % STEPS;
-            self.steps[self.newest] = Bucket::default();
+            self.steps[self.newest] = StepCounts::default();
         }
         self.begun += Duration::from_secs(passed);
         &mut self.steps[self.newest]

@@ -1,4 +1,4 @@
-//! The standing of a node: whether it gets requests, and how many. It depends on failed requests
+//! The ejection of a node: whether it gets requests, and how many. It depends on failed requests
 //! and on answers to probes.
 //!
 //! | place   | what is known                                             | what it gets                                     |
@@ -36,7 +36,7 @@ pub(super) enum Availability {
 
 /// The state of one node.
 #[derive(Clone, Debug)]
-pub(super) struct Health {
+pub(super) struct EjectionState {
     pub(super) place: Availability,
     /// When the node last came in or went out.
     pub(super) since: Instant,
@@ -59,7 +59,7 @@ pub(super) enum Transition {
     Rests(Duration),
 }
 
-impl Health {
+impl EjectionState {
     /// A new node counts as healthy: the first request will find out.
     pub(super) fn new(now: Instant) -> Self {
         let (place, since, rests_until) = (Availability::In, now, now);
@@ -148,7 +148,7 @@ mod tests {
     #[test]
     fn the_first_failure_takes_it_out_and_the_next_probe_brings_it_back() {
         let start = Instant::now();
-        let mut node = Health::new(start);
+        let mut node = EjectionState::new(start);
         assert_eq!(node.probe_answered(start), Transition::Nothing);
         assert!(node.request_failed(start + SECOND, "broke"));
         assert!(!node.request_failed(start + SECOND, "broke too"), "it is out already");
@@ -161,7 +161,7 @@ mod tests {
     #[test]
     fn a_share_grows_after_a_return() {
         let start = Instant::now();
-        let mut node = Health::new(start);
+        let mut node = EjectionState::new(start);
         let slow_start = 5 * SECOND;
         assert_eq!(node.share(start, slow_start), WHOLE, "nobody has said that it was out");
         node.probe_failed(start, "refused");
@@ -174,7 +174,7 @@ mod tests {
     #[test]
     fn who_fails_again_and_again_rests_longer_each_time() {
         let mut now = Instant::now();
-        let mut node = Health::new(now);
+        let mut node = EjectionState::new(now);
         let mut rests = Vec::new();
         for _ in 0..8 {
             node.request_failed(now, "no answer");

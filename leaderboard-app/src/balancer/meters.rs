@@ -62,7 +62,7 @@ pub(super) fn render(counters: &Counters, forwarder: &Forwarder, slow_start: Dur
         "balancer_node_ejections_total",
         "counter",
         "Times that this node was excluded because a request or a probe failed",
-        |now| now.health.ejections as f64,
+        |now| now.ejection.ejections as f64,
     );
     text.into()
 }

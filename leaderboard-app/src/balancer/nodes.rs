@@ -10,7 +10,7 @@ use tokio::sync::{Notify, watch};
 use tracing::{info, warn};
 
 use super::counters::Counted;
-use super::ejection::{Availability, FIRST_SHARE, Health, Transition};
+use super::ejection::{Availability, EjectionState, FIRST_SHARE, Transition};
 use super::rotation;
 use super::trunk_slot::TrunkSlot;
 use crate::edge::address::NodeAddress;
@@ -149,7 +149,7 @@ pub(super) struct Node {
     /// The node is no longer in use. It may still have requests.
     has_left: watch::Sender<bool>,
     trunk_slot: TrunkSlot,
-    health: Mutex<Health>,
+    ejection: Mutex<EjectionState>,
     /// It has answered no request since it was taken out.
     is_unproven: AtomicBool,
     /// Answers in a row that reported an error of the node itself.
@@ -174,7 +174,7 @@ impl Node {
             has_no_leader: AtomicBool::new(false),
             has_left: watch::Sender::new(false),
             trunk_slot: TrunkSlot::new(connector.clone()),
-            health: Mutex::new(Health::new(Instant::now())),
+            ejection: Mutex::new(EjectionState::new(Instant::now())),
             is_unproven: AtomicBool::new(false),
             troubles: AtomicU32::new(0),
             went_down: Notify::new(),
@@ -211,17 +211,17 @@ impl Node {
     }
 
     pub(super) fn is_healthy(&self) -> bool {
-        self.health().place == Availability::In
+        self.ejection().place == Availability::In
     }
 
     pub(super) fn is_down(&self) -> bool {
-        self.health().place == Availability::Down
+        self.ejection().place == Availability::Down
     }
 
     fn look(&self, now: Instant, slow_start: Duration) -> (Availability, u32) {
-        let health = self.health();
-        match health.place {
-            Availability::In => (Availability::In, health.share(now, slow_start)),
+        let ejection = self.ejection();
+        match ejection.place {
+            Availability::In => (Availability::In, ejection.share(now, slow_start)),
             place => (place, FIRST_SHARE),
         }
     }
@@ -234,7 +234,7 @@ impl Node {
 
     /// Records that a probe failed, and why.
     pub(super) fn mark_down(&self, error: &str) {
-        let is_news = self.health().probe_failed(Instant::now(), error);
+        let is_news = self.ejection().probe_failed(Instant::now(), error);
         self.is_out(is_news, error);
     }
 
@@ -259,22 +259,22 @@ impl Node {
     /// Takes the node out because a request that began at `begun` failed.
     fn take_out(&self, begun: Instant, error: &str) {
         self.troubles.store(0, Ordering::Relaxed);
-        let mut health = self.health();
-        if health.is_back_since(begun) {
+        let mut ejection = self.ejection();
+        if ejection.is_back_since(begun) {
             return; // The node has returned since then, on new connections.
         }
-        let is_news = health.request_failed(Instant::now(), error);
-        drop(health);
+        let is_news = ejection.request_failed(Instant::now(), error);
+        drop(ejection);
         self.is_out(is_news, error);
     }
 
     /// Records that the node answered a probe.
     pub(super) fn mark_healthy(&self) {
-        let change = self.health().probe_answered(Instant::now());
+        let change = self.ejection().probe_answered(Instant::now());
         match change {
             Transition::Nothing => {}
             Transition::Back(down_for) => {
-                info!(node = %self.address, ?down_for, "node answers again")
+                info!(node = %self.address, ?down_for, "node answers again");
             }
             Transition::Rests(rest) => {
                 warn!(node = %self.address, ?rest, "node answers probes, but requests to it \
@@ -333,29 +333,29 @@ impl Node {
 
     /// A copy of everything, for status.
     pub(super) fn snapshot(&self, slow_start: Duration) -> NodeSnapshot {
-        let (health, now) = (self.health().clone(), Instant::now());
+        let (ejection, now) = (self.ejection().clone(), Instant::now());
         let share =
-            if health.place == Availability::In { health.share(now, slow_start) } else { 0 };
+            if ejection.place == Availability::In { ejection.share(now, slow_start) } else { 0 };
         NodeSnapshot {
             share: f64::from(share) / f64::from(rotation::WHOLE),
-            since: health.since.elapsed(),
-            health,
+            since: ejection.since.elapsed(),
+            ejection,
             in_flight: self.in_flight.load(Ordering::Relaxed),
             tries: self.tries.load(Ordering::Relaxed),
             failures: self.failures.load(Ordering::Relaxed),
         }
     }
 
-    fn health(&self) -> MutexGuard<'_, Health> {
+    fn ejection(&self) -> MutexGuard<'_, EjectionState> {
         // Nothing is done under the lock that could leave the record half written.
-        self.health.lock().unwrap_or_else(PoisonError::into_inner)
+        self.ejection.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 /// A node's counters at one moment.
 #[derive(Debug)]
 pub(super) struct NodeSnapshot {
-    pub(super) health: Health,
+    pub(super) ejection: EjectionState,
     /// Relative to a full share; 0 while the node is out.
     pub(super) share: f64,
     /// How long the node has been in or out.
@@ -368,7 +368,7 @@ pub(super) struct NodeSnapshot {
 
 impl NodeSnapshot {
     pub(super) fn is_healthy(&self) -> bool {
-        self.health.place == Availability::In
+        self.ejection.place == Availability::In
     }
 }
 
@@ -537,12 +537,12 @@ mod tests {
         nodes.all()[0].mark_healthy();
         let snapshot = nodes.all()[0].snapshot(Duration::ZERO);
         assert!(snapshot.is_healthy());
-        assert_eq!(snapshot.health.last_error.as_deref(), Some("refused"));
+        assert_eq!(snapshot.ejection.last_error.as_deref(), Some("refused"));
     }
 
     /// Lets a node answer probes and fail requests until it has to rest.
     fn until_it_rests(node: &Arc<Node>) {
-        while node.health().place != Availability::Resting {
+        while node.ejection().place != Availability::Resting {
             node.start_try().failed("no answer");
             node.mark_healthy();
         }

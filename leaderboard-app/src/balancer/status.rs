@@ -174,14 +174,14 @@ impl Status {
             NodeStatus {
                 address: node.address().to_string(),
                 healthy: now.is_healthy(),
-                place: now.health.place,
+                place: now.ejection.place,
                 share: now.share,
                 since_ms: milliseconds(now.since),
-                ejections: now.health.ejections,
+                ejections: now.ejection.ejections,
                 in_flight: now.in_flight,
                 tries: now.tries,
                 failures: now.failures,
-                last_error: now.health.last_error,
+                last_error: now.ejection.last_error,
             }
         });
         let document = StatusDocument { nodes: nodes.collect(), balancer: self.own(forwarder) };

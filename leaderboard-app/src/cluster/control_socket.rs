@@ -39,12 +39,12 @@ pub(crate) fn listen(socket: &Path) -> io::Result<mpsc::Receiver<PageRequest>> {
     }
     let listener = UnixListener::bind(socket)?;
     fs::set_permissions(socket, Permissions::from_mode(0o600))?;
-    let (wishes, received) = mpsc::channel(1);
+    let (page_requests, received) = mpsc::channel(1);
     tokio::spawn(async move {
-        while !wishes.is_closed() {
+        while !page_requests.is_closed() {
             match listener.accept().await {
                 // A client that closes the connection gets no answer.
-                Ok((stream, _)) => drop(timeout(PATIENCE, serve(stream, &wishes)).await),
+                Ok((stream, _)) => drop(timeout(PATIENCE, serve(stream, &page_requests)).await),
                 Err(_) => sleep(ACCEPT_PAUSE).await,
             }
         }
@@ -52,13 +52,13 @@ pub(crate) fn listen(socket: &Path) -> io::Result<mpsc::Receiver<PageRequest>> {
     Ok(received)
 }
 
-async fn serve(stream: UnixStream, wishes: &mpsc::Sender<PageRequest>) -> io::Result<()> {
+async fn serve(stream: UnixStream, page_requests: &mpsc::Sender<PageRequest>) -> io::Result<()> {
     let mut stream = BufReader::new(stream);
     let mut line = String::new();
     (&mut stream).take(LINE_BYTES_MAX).read_line(&mut line).await?;
     let (answer, answered) = oneshot::channel();
-    let wish = PageRequest { line: line.trim().to_owned(), answer };
-    wishes.send(wish).await.map_err(|_| ErrorKind::BrokenPipe)?;
+    let page_request = PageRequest { line: line.trim().to_owned(), answer };
+    page_requests.send(page_request).await.map_err(|_| ErrorKind::BrokenPipe)?;
     let answer = answered.await.map_err(|_| ErrorKind::BrokenPipe)?;
     stream.write_all(answer.as_bytes()).await
 }
@@ -80,9 +80,9 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let socket = dir.path().join("socket");
         fs::write(&socket, "left behind").unwrap();
-        let mut wishes = listen(&socket).unwrap();
+        let mut page_requests = listen(&socket).unwrap();
         tokio::spawn(async move {
-            while let Some(PageRequest { line, answer }) = wishes.recv().await {
+            while let Some(PageRequest { line, answer }) = page_requests.recv().await {
                 let _ = answer.send(format!("{} bytes", line.len()));
             }
         });

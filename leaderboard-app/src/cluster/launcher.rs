@@ -48,7 +48,7 @@ pub(super) async fn run(plan: &Plan) -> Result<(), Failure> {
     let mut stop_requests = StopRequests::listen().map_err(cannot_start)?;
     let relays = match plan.relays() {
         None => None,
-        Some(ends) => Some(Relays::lay(ends).await.map_err(|error| {
+        Some(ends) => Some(Relays::start(ends).await.map_err(|error| {
             failure(format!("cannot listen between the nodes: {error}; try --direct"))
         })?),
     };
@@ -181,10 +181,11 @@ impl<'a> Launcher<'a> {
     /// Reacts to events until it is told to stop, or until all nodes have failed on their own.
     async fn react(&mut self, stop_requests: &mut StopRequests) -> Result<(), Failure> {
         let mut commands = read_commands();
-        let mut wishes = control_socket::listen(&self.plan.socket()).unwrap_or_else(|error| {
-            self.screen.hint(&format!("the page has no buttons to kill nodes: {error}"));
-            mpsc::channel(1).1
-        });
+        let mut page_requests =
+            control_socket::listen(&self.plan.socket()).unwrap_or_else(|error| {
+                self.screen.hint(&format!("the page has no buttons to kill nodes: {error}"));
+                mpsc::channel(1).1
+            });
         let mut ask_time = interval(ASK_INTERVAL);
         ask_time.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
@@ -200,7 +201,7 @@ impl<'a> Launcher<'a> {
                     self.answered(node, pid, view);
                 }
                 _ = ask_time.tick() => self.ask(),
-                Some(PageRequest { line, answer }) = wishes.recv() => {
+                Some(PageRequest { line, answer }) = page_requests.recv() => {
                     // The client may have closed the connection.
                     let _ = answer.send(self.obey_page(&line));
                 }

@@ -61,7 +61,7 @@ pub(crate) struct Relays {
 }
 
 impl Relays {
-    pub(crate) async fn lay(ends: impl IntoIterator<Item = End>) -> io::Result<Self> {
+    pub(crate) async fn start(ends: impl IntoIterator<Item = End>) -> io::Result<Self> {
         let nodes = watch::Sender::default();
         let mut relays = JoinSet::new();
         for end in ends {
@@ -234,7 +234,7 @@ mod tests {
     const PATIENCE: Duration = Duration::from_secs(20);
 
     /// An echo server as node 1, and a connection to it from this process, which is node 2.
-    async fn wired() -> (Relays, TcpStream) {
+    async fn relayed() -> (Relays, TcpStream) {
         let any = SocketAddr::from(([127, 0, 0, 1], 0));
         let node = TcpListener::bind(any).await.unwrap();
         let listens = node.local_addr().unwrap();
@@ -247,7 +247,7 @@ mod tests {
             }
         });
         let relay = TcpListener::bind(any).await.unwrap().local_addr().unwrap();
-        let relays = Relays::lay([End { node: 1, relay, listens }]).await.unwrap();
+        let relays = Relays::start([End { node: 1, relay, listens }]).await.unwrap();
         relays.runs(2, std::process::id());
         (relays, TcpStream::connect(relay).await.unwrap())
     }
@@ -260,7 +260,7 @@ mod tests {
     #[tokio::test]
     async fn whoever_is_cut_off_neither_hears_nor_is_heard_until_it_is_connected_again() {
         for cut in [1, 2] {
-            let (relays, mut call) = wired().await;
+            let (relays, mut call) = relayed().await;
             assert!(hears_back(&mut call).await);
             relays.cut(cut, true);
             assert!(relays.is_cut(cut));
@@ -270,7 +270,7 @@ mod tests {
             assert!(!ended.is_ok_and(|bytes| bytes > 0));
             call.write_all(b"!").await.unwrap();
             // This takes longer than an echo, as the other connection shows.
-            let (_others, mut other) = wired().await;
+            let (_others, mut other) = relayed().await;
             for _ in 0..10 {
                 assert!(hears_back(&mut other).await);
             }
@@ -289,7 +289,7 @@ mod tests {
         let node = TcpListener::bind(any).await.unwrap();
         let listens = node.local_addr().unwrap();
         let relay = TcpListener::bind(any).await.unwrap().local_addr().unwrap();
-        let _wires = Relays::lay([End { node: 1, relay, listens }]).await.unwrap();
+        let _relays = Relays::start([End { node: 1, relay, listens }]).await.unwrap();
         drop(node);
         let until = async |listens| {
             while TcpStream::connect(relay).await.is_ok() != listens {
@@ -303,7 +303,7 @@ mod tests {
 
     #[tokio::test]
     async fn others_are_not_concerned() {
-        let (relays, mut call) = wired().await;
+        let (relays, mut call) = relayed().await;
         relays.cut(3, true);
         assert!(hears_back(&mut call).await);
     }

@@ -32,8 +32,8 @@ pub(super) enum Policy {
 
 impl Policy {
     /// Whether another node may still carry out the request.
-    pub(super) fn continues_after(self, undone: &RequestError) -> bool {
-        match undone {
+    pub(super) fn continues_after(self, request_error: &RequestError) -> bool {
+        match request_error {
             RequestError::NotSent(_) => true,
             RequestError::Broken(_) => self == Self::UntilAnswered,
             RequestError::Refused(refusal) => match self {
@@ -65,9 +65,10 @@ impl Client {
             let hurries = left > 0 && policy != Policy::Once;
             let limit = if hurries { self.timeout.min(PATIENCE) } else { self.timeout };
             match ask(endpoint.as_str(), limit).await {
-                Err(undone) if policy.continues_after(&undone) => match undone {
-                    RequestError::Refused(_) => refused = Some(undone),
-                    undone => failures.push(format!("{endpoint}: {}", undone.why())),
+                Err(request_error) if policy.continues_after(&request_error) => match request_error
+                {
+                    RequestError::Refused(_) => refused = Some(request_error),
+                    request_error => failures.push(format!("{endpoint}: {}", request_error.why())),
                 },
                 Err(RequestError::Broken(why)) => {
                     return Err(RequestError::Broken(format!("{endpoint}: {why}")));
@@ -97,24 +98,24 @@ impl Client {
                 let asked = self.ask_at(endpoint, method, path, body, key, limit.min(left));
                 let unknown = &unknown;
                 async move {
-                    asked
-                        .await
-                        .inspect_err(|undone| unknown.set(unknown.get() | undone.is_unknown()))
+                    asked.await.inspect_err(|request_error| {
+                        unknown.set(unknown.get() | request_error.is_unknown());
+                    })
                 }
             });
             match asked.await {
                 Ok(answer) => return Ok(answer),
                 // If no node answers at all, waiting does not help.
-                Err(undone @ RequestError::Refused(_))
-                    if policy.continues_after(&undone)
+                Err(request_error @ RequestError::Refused(_))
+                    if policy.continues_after(&request_error)
                         && begin.elapsed() + PAUSE < self.timeout =>
                 {
                     tokio::time::sleep(PAUSE).await;
                 }
-                Err(undone) => {
+                Err(request_error) => {
                     return Err(match key {
-                        Some(key) if unknown.get() => repeat_with(key, &undone.why()),
-                        _ => undone.tell(self.guessing),
+                        Some(key) if unknown.get() => repeat_with(key, &request_error.why()),
+                        _ => request_error.tell(self.guessing),
                     });
                 }
             }
@@ -146,7 +147,7 @@ impl Client {
         let described = self.in_turn(Policy::UntilAnswered, |endpoint, limit| async move {
             self.describe(endpoint, limit).await.map_err(RequestError::NotSent)
         });
-        described.await.map_err(|undone| undone.tell(self.guessing))
+        described.await.map_err(|request_error| request_error.tell(self.guessing))
     }
 
     /// The leader's view if the leader can be reached, otherwise that of the first address that

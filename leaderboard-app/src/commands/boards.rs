@@ -198,7 +198,7 @@ async fn reset_time(client: &Client) -> Result<(), Failure> {
     client.endpoints.splice(0..0, leader);
     let path = "/v1/cluster/time:reset";
     let done = client.operate(&Method::POST, path, None, client.timeout).await;
-    let done = done.map_err(|undone| undone.tell(client.guessing))?;
+    let done = done.map_err(|request_error| request_error.tell(client.guessing))?;
     match done["ahead_seconds"].as_u64().unwrap_or_default() {
         0 => say("the boards' time is correct: nothing to do"),
         ahead => {

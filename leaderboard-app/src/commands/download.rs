@@ -63,7 +63,7 @@ pub(super) async fn download(
     let fetched = client.in_turn(Policy::UntilAnswered, |endpoint, limit| {
         fetch(client, endpoint, path, &new.incomplete, limit)
     });
-    let fetched = fetched.await.map_err(|undone| undone.tell(client.guessing));
+    let fetched = fetched.await.map_err(|request_error| request_error.tell(client.guessing));
     new.finish(fetched, check)
 }
 
@@ -93,7 +93,7 @@ pub(super) async fn pour(client: &Client, path: &str, in_part: bool) -> Result<(
     let poured = client.in_turn(Policy::UntilAnswered, |endpoint, limit| {
         pour_from(client, endpoint, path, in_part, limit)
     });
-    poured.await.map_err(|undone| undone.tell(client.guessing))
+    poured.await.map_err(|request_error| request_error.tell(client.guessing))
 }
 
 /// The same from one address. Once the output has begun, no other node can go on with it.
@@ -109,8 +109,8 @@ async fn pour_from(
     let mut has_begun = false;
     loop {
         let frame = match next_frame(&mut body, SILENCE_MAX).await {
-            Err(undone) if has_begun => {
-                return Err(failed(format!("the output is incomplete: {}", undone.why())));
+            Err(request_error) if has_begun => {
+                return Err(failed(format!("the output is incomplete: {}", request_error.why())));
             }
             frame => frame?,
         };

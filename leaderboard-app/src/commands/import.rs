@@ -354,7 +354,7 @@ impl Import<'_> {
             self.check_reading(&place).await?;
         }
         let said = self.send(request, &place.key()).await;
-        let said = said.map_err(|undone| undone.tell(self.client.guessing))?;
+        let said = said.map_err(|request_error| request_error.tell(self.client.guessing))?;
         let Results { results } = serde_json::from_slice(&said).map_err(|_| not_ours())?;
         for (row, settled) in rows.iter().zip(results) {
             if let Some(Reason { detail }) = settled.error {
@@ -383,9 +383,11 @@ impl Import<'_> {
                 self.client.ask_with(endpoint, &Method::POST, &self.path, request, Some(key), limit)
             });
             match sent.await {
-                Err(undone) if policy.continues_after(&undone) && begin.elapsed() < PATIENCE => {
+                Err(request_error)
+                    if policy.continues_after(&request_error) && begin.elapsed() < PATIENCE =>
+                {
                     if !std::mem::replace(&mut is_waiting, true) {
-                        let (limit, why) = (PATIENCE.as_secs(), undone.why());
+                        let (limit, why) = (PATIENCE.as_secs(), request_error.why());
                         tell(&format!("waiting up to {limit} s for the cluster: {why}"));
                     }
                     tokio::time::sleep(PAUSE).await;
@@ -441,7 +443,7 @@ impl Import<'_> {
                 Ok(true)
             }
             Err(RequestError::Refused(refusal)) if refusal.code == "season_over" => Ok(false),
-            Err(undone) => Err(undone.tell(self.client.guessing)),
+            Err(request_error) => Err(request_error.tell(self.client.guessing)),
             Ok(_) => Err(not_ours()),
         }
     }

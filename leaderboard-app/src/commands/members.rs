@@ -83,7 +83,7 @@ pub(super) async fn add(
                                "learner": true });
             let path = "/v1/cluster/members";
             let added = client.operate(&Method::POST, path, Some(&body), client.timeout).await;
-            added.map_err(|undone| undone.tell(client.guessing))?;
+            added.map_err(|request_error| request_error.tell(client.guessing))?;
             if learner {
                 say(&format!("node {id} is a learner now"));
                 return Ok(());
@@ -146,7 +146,7 @@ async fn promote_when_ready(client: &Client, id: u64) -> Result<(), Failure> {
             // The request can be repeated until it succeeds or the operator interrupts it.
             Err(RequestError::Refused(refusal)) if goes_on(&refusal) => refusal.detail,
             Err(RequestError::Broken(why)) => why,
-            Err(undone) => return Err(undone.tell(client.guessing)),
+            Err(request_error) => return Err(request_error.tell(client.guessing)),
         };
         if news != told {
             progress(&format!("waiting: {news}"));
@@ -185,7 +185,7 @@ pub(super) async fn promote(client: &Client, id: u64) -> Result<(), Failure> {
     // Also for a voter: if it came back without its data, the leader says what to do.
     let path = format!("/v1/cluster/members/{id}:promote");
     let promoted = client.operate(&Method::POST, &path, None, client.timeout).await;
-    promoted.map_err(|undone| undone.tell(client.guessing))?;
+    promoted.map_err(|request_error| request_error.tell(client.guessing))?;
     say(&format!("node {id} is a voter {}", if votes { "already" } else { "now" }));
     Ok(())
 }
@@ -196,7 +196,7 @@ pub(super) async fn remove(client: &Client, id: u64) -> Result<(), Failure> {
     // Sends the request even if the node seems not to be a member: this view may be out of date.
     let path = format!("/v1/cluster/members/{id}");
     let removed = client.operate(&Method::DELETE, &path, None, client.timeout).await;
-    removed.map_err(|undone| undone.tell(client.guessing))?;
+    removed.map_err(|request_error| request_error.tell(client.guessing))?;
     if was_member {
         say(&format!("node {id} is no longer a member; stop its process"));
     } else {

@@ -27,9 +27,9 @@ pub(super) async fn run(args: &EndpointArgs) -> Result<(), Failure> {
                     ));
                 }
             }
-            Err(undone) => {
+            Err(request_error) => {
                 failed += 1;
-                progress(&format!("{endpoint}: {}", undone.why()));
+                progress(&format!("{endpoint}: {}", request_error.why()));
             }
         }
     }

@@ -14,7 +14,9 @@ pub(super) async fn run(client: &Client, to: Option<u64>) -> Result<(), Failure>
     let path = "/v1/cluster/leader:transfer";
     let done = match client.operate(&Method::POST, path, body.as_ref(), client.timeout).await {
         Ok(done) => done,
-        Err(undone) => return Err(about(undone, client, to).await.tell(client.guessing)),
+        Err(request_error) => {
+            return Err(about(request_error, client, to).await.tell(client.guessing));
+        }
     };
     let leader = done["leader"].as_u64().unwrap_or_default();
     match to {
@@ -31,8 +33,8 @@ pub(super) async fn run(client: &Client, to: Option<u64>) -> Result<(), Failure>
 
 /// Corrects the refusal of a transfer to a node that is not a member. The leader refuses it like a
 /// learner, but the operator needs other advice.
-async fn about(undone: RequestError, client: &Client, to: Option<u64>) -> RequestError {
-    match (undone, to) {
+async fn about(request_error: RequestError, client: &Client, to: Option<u64>) -> RequestError {
+    match (request_error, to) {
         (RequestError::Refused(refusal), Some(to)) if refusal.code == "not_a_voter" => {
             let said = client.describe_by_leader().await;
             if !said.is_ok_and(|(view, _)| view.member(to).is_none()) {
@@ -42,6 +44,6 @@ async fn about(undone: RequestError, client: &Client, to: Option<u64>) -> Reques
                 ("unknown_member".to_owned(), format!("node {to} is not a member"));
             RequestError::Refused(Refusal { code, detail, ..refusal })
         }
-        (undone, _) => undone,
+        (request_error, _) => request_error,
     }
 }

@@ -84,13 +84,13 @@ pub(crate) async fn watch(args: &TopArgs) -> Result<(), Failure> {
             });
             match followed.await {
                 // At the start, the addresses are probably wrong; later, the cluster may come back.
-                Err(undone)
+                Err(request_error)
                     if watched.borrow().index.is_some()
-                        && Policy::UntilAnswered.continues_after(&undone) =>
+                        && Policy::UntilAnswered.continues_after(&request_error) =>
                 {
                     sleep(PAUSE).await;
                 }
-                ended => return ended.map_err(|undone| undone.tell(client.guessing)),
+                ended => return ended.map_err(|request_error| request_error.tell(client.guessing)),
             }
         }
     };

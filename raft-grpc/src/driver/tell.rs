@@ -120,7 +120,7 @@ impl LeaderSearch {
     ) {
         match self.news(role, Instant::now()) {
             SearchMessage::Role => {
-                tracing::info!(%node, "is a {role} in term {term}, without a leader")
+                tracing::info!(%node, "is a {role} in term {term}, without a leader");
             }
             SearchMessage::NoEnd => match refusal() {
                 Some((peer, why)) => tracing::warn!(
@@ -133,7 +133,7 @@ impl LeaderSearch {
                 ),
             },
             SearchMessage::Nothing => {
-                tracing::debug!(%node, "is a {role} in term {term}, without a leader")
+                tracing::debug!(%node, "is a {role} in term {term}, without a leader");
             }
         }
     }

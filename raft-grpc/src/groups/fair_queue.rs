@@ -20,8 +20,8 @@ pub(crate) trait OfGroup: Weigh {
 
 /// Creates a queue in which each group may have `items_max` items with a total of `bytes_max`
 /// bytes. A single larger item fits into an empty share, because otherwise it could never be sent.
-pub(crate) fn turns<T: OfGroup>(items_max: usize, bytes_max: u64) -> (Sender<T>, Receiver<T>) {
-    let state = State { shares: BTreeMap::new(), turns: VecDeque::new(), closed: false };
+pub(crate) fn fair_queue<T: OfGroup>(items_max: usize, bytes_max: u64) -> (Sender<T>, Receiver<T>) {
+    let state = State { shares: BTreeMap::new(), fair_queue: VecDeque::new(), closed: false };
     let shared = Arc::new(Shared { state: Mutex::new(state), changed: Notify::new() });
     (Sender { shared: Arc::clone(&shared), items_max, bytes_max }, Receiver { shared })
 }
@@ -37,7 +37,7 @@ struct State<T> {
     /// The shares of all groups that ever sent an item.
     shares: BTreeMap<GroupId, Share<T>>,
     /// The groups with waiting items, the next one first.
-    turns: VecDeque<GroupId>,
+    fair_queue: VecDeque<GroupId>,
     /// Whether the sender or the receiver was dropped.
     closed: bool,
 }
@@ -58,7 +58,7 @@ impl<T> Shared<T> {
     fn close(&self) -> BTreeMap<GroupId, Share<T>> {
         let mut state = self.state();
         state.closed = true;
-        state.turns.clear();
+        state.fair_queue.clear();
         std::mem::take(&mut state.shares)
     }
 }
@@ -76,7 +76,7 @@ impl<T: OfGroup> Sender<T> {
     pub(crate) fn try_send(&self, item: T) -> Result<(), Refused<T>> {
         let (group, bytes) = (item.group(), item.size_bytes());
         let mut state = self.shared.state();
-        let State { shares, turns, closed } = &mut *state;
+        let State { shares, fair_queue, closed } = &mut *state;
         if *closed {
             return Err(Refused::Closed(item));
         }
@@ -87,7 +87,7 @@ impl<T: OfGroup> Sender<T> {
             return Err(Refused::Full(item));
         }
         if share.items.is_empty() {
-            turns.push_back(group);
+            fair_queue.push_back(group);
         }
         share.items.push_back(item);
         share.bytes += bytes;
@@ -140,16 +140,16 @@ impl<T: OfGroup> Receiver<T> {
     /// Returns the next item of a group that may send, if there is one now.
     pub(crate) fn try_recv_of(&mut self, may_send: impl Fn(GroupId) -> bool) -> Option<T> {
         let mut state = self.shared.state();
-        let State { shares, turns, .. } = &mut *state;
-        let turn = turns.iter().position(|group| may_send(*group))?;
-        let group = turns.remove(turn)?;
+        let State { shares, fair_queue, .. } = &mut *state;
+        let turn = fair_queue.iter().position(|group| may_send(*group))?;
+        let group = fair_queue.remove(turn)?;
         let share = shares.get_mut(&group)?;
         let item = share.items.pop_front()?;
         share.bytes -= item.size_bytes();
         if share.items.is_empty() {
             share.items.shrink_to(ROOM_KEPT);
         } else {
-            turns.push_back(group);
+            fair_queue.push_back(group);
         }
         Some(item)
     }
@@ -185,7 +185,7 @@ mod tests {
 
     #[test]
     fn each_group_has_its_own_share_and_its_turn() {
-        let (sender, mut receiver) = turns(3, 10);
+        let (sender, mut receiver) = fair_queue(3, 10);
         for weight in [4, 5, 1] {
             sender.try_send(Stone(1, weight)).unwrap();
         }
@@ -201,7 +201,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_group_that_may_not_send_keeps_its_turn() {
-        let (sender, mut receiver) = turns(3, 10);
+        let (sender, mut receiver) = fair_queue(3, 10);
         for stone in [Stone(1, 1), Stone(2, 1), Stone(2, 2)] {
             sender.try_send(stone).unwrap();
         }
@@ -216,7 +216,7 @@ mod tests {
 
     #[tokio::test]
     async fn either_end_tells_the_other_that_it_is_gone() {
-        let (sender, mut receiver) = turns(3, 10);
+        let (sender, mut receiver) = fair_queue(3, 10);
         let waiting = tokio::spawn(async move {
             let first = receiver.recv().await;
             (first, receiver.recv().await, receiver)
@@ -226,7 +226,7 @@ mod tests {
         drop(sender);
         let (first, end, _receiver) = waiting.await.unwrap();
         assert_eq!((first, end), (Some(Stone(1, 1)), None));
-        let (sender, receiver) = turns(3, 10);
+        let (sender, receiver) = fair_queue(3, 10);
         drop(receiver);
         assert!(matches!(sender.try_send(Stone(1, 1)), Err(Refused::Closed(_))));
     }

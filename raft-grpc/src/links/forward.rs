@@ -22,7 +22,7 @@ use tokio_util::task::TaskTracker;
 use tonic::Streaming;
 
 use crate::error::{NotApplied, Unknown};
-use crate::groups::fair_queue::{OfGroup, Receiver, Sender, turns};
+use crate::groups::fair_queue::{OfGroup, Receiver, Sender, fair_queue};
 use crate::inbox::pending::{Failure, Proposal, Waiter};
 use crate::links::connect::{Backoff, FRAME_BYTES_TARGET, LinkError, connect, in_time};
 use crate::links::convert::answer_from_wire;
@@ -123,7 +123,7 @@ impl Forwarders {
     fn queue_to(&self, peer: NodeId) -> Arc<Sender<Outgoing>> {
         let mut queues = self.queues.lock().unwrap_or_else(PoisonError::into_inner);
         let start = || {
-            let (sender, queue) = turns(QUEUE_PROPOSALS_MAX, QUEUE_BYTES_MAX);
+            let (sender, queue) = fair_queue(QUEUE_PROPOSALS_MAX, QUEUE_BYTES_MAX);
             let identity = Arc::clone(&self.identity);
             let backoff = Backoff::new();
             let task = Forwarder { identity, peer, queue, last_id: 0, backoff };

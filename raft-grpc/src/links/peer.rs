@@ -28,7 +28,7 @@ use crate::clock::wall_clock;
 use crate::cluster_time::ClusterTime;
 use crate::error::Fatal;
 use crate::groups::dispatch::Groups;
-use crate::groups::fair_queue::{OfGroup, Receiver, Sender, turns};
+use crate::groups::fair_queue::{OfGroup, Receiver, Sender, fair_queue};
 use crate::links::connect::{
     Backoff, FRAME_BYTES_TARGET, KEEPALIVE_TIMEOUT, LinkError, LinkReport, PeerExit, connect_with,
     in_time,
@@ -229,11 +229,11 @@ impl Links {
             backoff: Backoff::new(),
             report: LinkReport::new(self.identity.id, peer),
         };
-        let (urgent, queue) = turns(QUEUE_MESSAGES_MAX, QUEUE_BYTES_MAX);
+        let (urgent, queue) = fair_queue(QUEUE_MESSAGES_MAX, QUEUE_BYTES_MAX);
         self.tasks.spawn(task(queue).run(stop.clone()));
-        let (entries, queue) = turns(QUEUE_MESSAGES_MAX, QUEUE_BYTES_MAX);
+        let (entries, queue) = fair_queue(QUEUE_MESSAGES_MAX, QUEUE_BYTES_MAX);
         self.tasks.spawn(task(queue).run_for_entries(stop.clone()));
-        let (pieces, queue) = turns(PIECES_MAX, PIECES_BYTES_MAX);
+        let (pieces, queue) = fair_queue(PIECES_MAX, PIECES_BYTES_MAX);
         self.tasks.spawn(task(queue).run_for_pieces(stop.clone()));
         let (heartbeats, _stop) = (Heartbeats::default(), stop.drop_guard());
         Link { heartbeats, urgent, entries, pieces, state, former_since: None, _stop }

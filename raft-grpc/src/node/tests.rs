@@ -101,10 +101,7 @@ async fn on_a_full_disk_writes_are_refused_reads_go_on_and_room_is_enough() {
     assert_eq!(refusal, NotApplied::DiskFull.into());
     let started = std::time::Instant::now();
     assert_eq!(handle.propose(command.clone()).await, Err(NotApplied::DiskFull.into()));
-    assert!(
-        started.elapsed() < Duration::from_secs(1),
-        "refused at the endpoint, not after a timeout"
-    );
+    assert!(started.elapsed() < Duration::from_secs(1), "refused at once, not after a timeout");
     let mut status = handle.watch_status();
     status.wait_for(|status| status.log.space == Space::Low).await.unwrap();
     let count = handle.read(Consistency::Linearizable).await.unwrap().0;

@@ -26,7 +26,7 @@ pub(crate) struct StatusGauges {
 
 impl std::fmt::Debug for StatusGauges {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Standing").field("leader", &self.leader).finish_non_exhaustive()
+        f.debug_struct("StatusGauges").field("leader", &self.leader).finish_non_exhaustive()
     }
 }
 

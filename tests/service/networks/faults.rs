@@ -38,7 +38,7 @@ pub(crate) async fn under_load(
     trouble: impl AsyncFnOnce(&mut World) -> Result<()>,
 ) -> Result<()> {
     let wires = Wires::new(NODES)?;
-    let cluster = Cluster::start_at(keep, &wires.places(), (HERE, 8080).into()).await?;
+    let cluster = Cluster::start_at(keep, &wires.networks(), (HERE, 8080).into()).await?;
     let mut doors = vec![cluster.address(); NODES];
     doors.extend(cluster.ids().map(|id| cluster.address_of(id)));
     let clients = LocalSet::new();

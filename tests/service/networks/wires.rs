@@ -83,7 +83,7 @@ impl Wires {
     }
 
     /// The places of the nodes.
-    pub(crate) fn places(&self) -> Vec<Network> {
+    pub(crate) fn networks(&self) -> Vec<Network> {
         let under = |id| ["ip", "netns", "exec", &format!("n{id}")].map(str::to_owned).to_vec();
         (1..=self.nodes).map(|id| Network { ip: self.ip(id), under: under(id) }).collect()
     }

@@ -70,15 +70,15 @@ impl Cluster {
     #[allow(dead_code, reason = "not every test has networks")]
     pub(crate) async fn start_at(
         keep: &Path,
-        places: &[Network],
+        networks: &[Network],
         balancer: SocketAddr,
     ) -> Result<Self> {
-        let http: Vec<SocketAddr> = places.iter().map(|place| (place.ip, 8081).into()).collect();
-        let raft: Vec<SocketAddr> = places.iter().map(|place| (place.ip, 7081).into()).collect();
-        let under = |id: usize| places[id - 1].under.clone();
+        let http: Vec<SocketAddr> = networks.iter().map(|place| (place.ip, 8081).into()).collect();
+        let raft: Vec<SocketAddr> = networks.iter().map(|place| (place.ip, 7081).into()).collect();
+        let under = |id: usize| networks[id - 1].under.clone();
         let started = Self::start_with(keep, &http, &raft, balancer, &under).await?;
         let mut cluster = started.ok_or("a port is taken in a network of our own")?;
-        for (node, place) in cluster.nodes.iter_mut().zip(places) {
+        for (node, place) in cluster.nodes.iter_mut().zip(networks) {
             node.restarted_under.clone_from(&place.under);
         }
         Ok(cluster)

@@ -18,7 +18,7 @@ pub(super) struct Subscription {
     pub(super) rows: usize,
 }
 
-/// The identity of a ranking. A list can be updated only to one with the same origin.
+/// The identity of a ranking. A list can be updated only to one of the same ranking.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct RankingId {
     /// The entry that made the board.

@@ -136,6 +136,7 @@ impl Names {
         // All hashes first: between two reads of memory there must be little to do.
         let hashes: Vec<u64> = names.map(|name| self.hasher.hash_one(name)).collect();
         self.numbers.prefetch(&hashes);
+        // Then the texts that the searches will most likely compare.
         let likely: Vec<u32> =
             hashes.iter().filter_map(|hash| self.numbers.find(*hash, |_| true)).collect();
         let cells = likely.into_iter().filter_map(|number| self.texts.cells.get(number));

@@ -51,12 +51,12 @@ mod tests {
     use futures_util::FutureExt as _;
 
     use super::*;
-    use crate::groups::fair_queue::turns;
+    use crate::groups::fair_queue::fair_queue;
     use crate::links::peer::lane::tests::append;
 
     #[tokio::test(start_paused = true)]
     async fn a_notice_waits_only_on_a_busy_link_and_entries_never() {
-        let (sender, mut queue) = turns(8, 1 << 20);
+        let (sender, mut queue) = fair_queue(8, 1 << 20);
         let (notice, entries) = (append(0, 1, 0), append(0, 1, 1));
         let send = |message: &Envelope| sender.try_send(message.clone()).unwrap();
         let alone = |message: &Envelope| Some((None, message.clone()));

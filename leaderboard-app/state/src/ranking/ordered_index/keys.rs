@@ -12,8 +12,8 @@ const LINE: usize = 8;
 
 /// At most [`WIDTH_MAX`] keys in ascending order.
 ///
-/// Each field has its own column: no byte is lost to alignment, and a search reads only scores
-/// unless some are equal. Values from `len` on have no meaning.
+/// Each field has its own column: no byte is lost to alignment, and a search rarely reads
+/// the players. Values from `len` on have no meaning.
 #[derive(Clone, Debug)]
 pub(super) struct Keys {
     len: usize,
