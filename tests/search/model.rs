@@ -35,10 +35,6 @@ mod model {
 use model::configurations::{self, Configuration, Size};
 use model::search::explore;
 
-/// It uses huge pages, which the large tables need.
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
-
 fn check(configuration: impl Fn(Size) -> Configuration) {
     let size = match std::env::var("MODEL").as_deref() {
         Err(_) => Size::Small,
