@@ -19,7 +19,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UnixStream;
 use tokio::time::timeout;
 
-use super::problem::{Code, Problem};
+use super::problem::{Code, Outcome, Problem};
 use super::status::json;
 use crate::edge::protection;
 
@@ -60,6 +60,13 @@ pub(super) async fn answer<B>(
     let line = words.replace('/', " ");
     match timeout(PATIENCE, tell(socket, line.trim())).await {
         Ok(Ok(answer)) => json(answer),
+        Err(_) if !words.is_empty() => {
+            let detail = "the launcher is slow, and may still carry out the order";
+            Problem::new(Code::DeadlinePassed, detail)
+                .with_outcome(Outcome::Unknown)
+                .without_key()
+                .response()
+        }
         Ok(Err(_)) | Err(_) => unknown("the launcher does not answer any more").response(),
     }
 }

@@ -12,7 +12,7 @@
 //! again.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io;
+use std::io::{self, BufRead as _};
 use std::net::{IpAddr, SocketAddr};
 use std::pin::pin;
 use std::time::Duration;
@@ -20,7 +20,7 @@ use std::time::Duration;
 use tokio::io::copy_bidirectional;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
-use tokio::task::JoinSet;
+use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::sleep;
 
 /// The maximum number of connections to one node; each other node has a few.
@@ -149,12 +149,13 @@ struct Call {
 
 impl Call {
     /// Whether one of the two nodes is cut off.
-    fn is_cut(&mut self, nodes: &Nodes) -> bool {
+    async fn is_cut(&mut self, nodes: &Nodes) -> bool {
         if nodes.cut.is_empty() {
             return false;
         }
         if self.caller.is_none() {
-            self.caller = caller(self.from, self.end.relay, &nodes.pids);
+            let (from, to, pids) = (self.from, self.end.relay, nodes.pids.clone());
+            self.caller = spawn_blocking(move || caller(from, to, &pids)).await.ok().flatten();
         }
         [Some(self.end.node), self.caller].into_iter().flatten().any(|id| nodes.cut.contains(&id))
     }
@@ -163,7 +164,7 @@ impl Call {
 /// Relays data until one side closes the connection, and only while neither node is cut off.
 async fn carry(mut stream: TcpStream, mut call: Call, mut nodes: watch::Receiver<Nodes>) -> Ended {
     let now = nodes.borrow_and_update().clone();
-    if call.is_cut(&now) {
+    if call.is_cut(&now).await {
         return Ended::Call; // The calling node will try again.
     }
     let mut node = match TcpStream::connect(call.end.listens).await {
@@ -177,7 +178,7 @@ async fn carry(mut stream: TcpStream, mut call: Call, mut nodes: watch::Receiver
     let mut carrying = pin!(copy_bidirectional(&mut stream, &mut node));
     loop {
         let now = nodes.borrow_and_update().clone();
-        let is_cut = call.is_cut(&now);
+        let is_cut = call.is_cut(&now).await;
         tokio::select! {
             _ = &mut carrying, if !is_cut => return Ended::Call,
             changed = nodes.changed() => if changed.is_err() { return Ended::Call },
@@ -204,16 +205,16 @@ fn caller(from: SocketAddr, to: SocketAddr, pids: &BTreeMap<u16, u32>) -> Option
     pids.iter().find(|(_, pid)| has_it(**pid)).map(|(node, _)| *node)
 }
 
-/// Whether any process listens at this address.
+/// Whether any process listens at this address. The kernel lists listening sockets first; reading
+/// tens of thousands of others would hold up all relays.
 fn is_listening(address: SocketAddr) -> bool {
-    let (Some(address), Ok(sockets)) = (as_listed(address), std::fs::read_to_string(SOCKETS))
-    else {
+    let (Some(address), Ok(sockets)) = (as_listed(address), std::fs::File::open(SOCKETS)) else {
         return false;
     };
-    sockets.lines().any(|line| {
-        let mut fields = line.split_ascii_whitespace().skip(1);
-        fields.next() == Some(&*address) && fields.nth(1) == Some(LISTENS)
-    })
+    let lines = io::BufReader::new(sockets).lines().skip(1).map_while(Result::ok);
+    lines
+        .take_while(|line| line.split_ascii_whitespace().nth(3) == Some(LISTENS))
+        .any(|line| line.split_ascii_whitespace().nth(1) == Some(&*address))
 }
 
 /// The address in the format of the kernel's list: the bytes of the IP address as a native number.

@@ -42,6 +42,16 @@ async fn an_order_reaches_the_launcher_as_it_would_be_typed() {
     looked.assert_problem(405, "method_not_allowed", "not_applied", "never");
 }
 
+#[tokio::test]
+async fn an_order_that_is_not_answered_in_time_may_be_carried_out() {
+    let (front, dir) = launched().await;
+    let socket = dir.path().join("socket");
+    std::fs::remove_file(&socket).unwrap();
+    let _silent = UnixListener::bind(socket).unwrap();
+    let reply = front.post("/lb/launcher/kill/2", "").await;
+    reply.assert_problem(504, "deadline_passed", "unknown", "never");
+}
+
 /// A browser sends such headers for a page of another site, even if that site's name resolves to
 /// this address.
 #[tokio::test]
