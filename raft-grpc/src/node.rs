@@ -41,7 +41,7 @@ use crate::telemetry::meters::{RequestMeters, apply_seconds};
 #[derive(Debug)]
 #[must_use = "wait for it, to learn why the node stopped"]
 pub struct NodeTask {
-    stop_tokens: JoinHandle<Result<(), Fatal>>,
+    task: JoinHandle<Result<(), Fatal>>,
 }
 
 impl NodeTask {
@@ -50,7 +50,7 @@ impl NodeTask {
     /// # Errors
     /// The reason why the node had to stop.
     pub async fn wait(self) -> Result<(), Fatal> {
-        match self.stop_tokens.await {
+        match self.task.await {
             Ok(end) => end,
             Err(error) if error.is_panic() => Err(Fatal::Bug),
             Err(_cancelled) => Ok(()), // The runtime is being shut down.
@@ -277,7 +277,7 @@ impl Recovered {
             is_alone,
             stopped: stopped.clone(),
         };
-        let stop_tokens = ending.spawn(driver);
+        let task = ending.spawn(driver);
         let shared = Shared {
             time: Arc::clone(&network.links.time),
             machine,
@@ -292,7 +292,7 @@ impl Recovered {
             draining,
             stopped,
         };
-        (RaftHandle::new(shared), NodeTask { stop_tokens })
+        (RaftHandle::new(shared), NodeTask { task })
     }
 }
 

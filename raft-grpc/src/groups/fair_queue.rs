@@ -21,7 +21,7 @@ pub(crate) trait OfGroup: Weigh {
 /// Creates a queue in which each group may have `items_max` items with a total of `bytes_max`
 /// bytes. A single larger item fits into an empty share, because otherwise it could never be sent.
 pub(crate) fn fair_queue<T: OfGroup>(items_max: usize, bytes_max: u64) -> (Sender<T>, Receiver<T>) {
-    let state = State { shares: BTreeMap::new(), fair_queue: VecDeque::new(), closed: false };
+    let state = State { shares: BTreeMap::new(), turns: VecDeque::new(), closed: false };
     let shared = Arc::new(Shared { state: Mutex::new(state), changed: Notify::new() });
     (Sender { shared: Arc::clone(&shared), items_max, bytes_max }, Receiver { shared })
 }
@@ -37,7 +37,7 @@ struct State<T> {
     /// The shares of all groups that ever sent an item.
     shares: BTreeMap<GroupId, Share<T>>,
     /// The groups with waiting items, the next one first.
-    fair_queue: VecDeque<GroupId>,
+    turns: VecDeque<GroupId>,
     /// Whether the sender or the receiver was dropped.
     closed: bool,
 }
@@ -58,7 +58,7 @@ impl<T> Shared<T> {
     fn close(&self) -> BTreeMap<GroupId, Share<T>> {
         let mut state = self.state();
         state.closed = true;
-        state.fair_queue.clear();
+        state.turns.clear();
         std::mem::take(&mut state.shares)
     }
 }
@@ -76,7 +76,7 @@ impl<T: OfGroup> Sender<T> {
     pub(crate) fn try_send(&self, item: T) -> Result<(), Refused<T>> {
         let (group, bytes) = (item.group(), item.size_bytes());
         let mut state = self.shared.state();
-        let State { shares, fair_queue, closed } = &mut *state;
+        let State { shares, turns, closed } = &mut *state;
         if *closed {
             return Err(Refused::Closed(item));
         }
@@ -87,7 +87,7 @@ impl<T: OfGroup> Sender<T> {
             return Err(Refused::Full(item));
         }
         if share.items.is_empty() {
-            fair_queue.push_back(group);
+            turns.push_back(group);
         }
         share.items.push_back(item);
         share.bytes += bytes;
@@ -140,16 +140,16 @@ impl<T: OfGroup> Receiver<T> {
     /// Returns the next item of a group that may send, if there is one now.
     pub(crate) fn try_recv_of(&mut self, may_send: impl Fn(GroupId) -> bool) -> Option<T> {
         let mut state = self.shared.state();
-        let State { shares, fair_queue, .. } = &mut *state;
-        let turn = fair_queue.iter().position(|group| may_send(*group))?;
-        let group = fair_queue.remove(turn)?;
+        let State { shares, turns, .. } = &mut *state;
+        let turn = turns.iter().position(|group| may_send(*group))?;
+        let group = turns.remove(turn)?;
         let share = shares.get_mut(&group)?;
         let item = share.items.pop_front()?;
         share.bytes -= item.size_bytes();
         if share.items.is_empty() {
             share.items.shrink_to(ROOM_KEPT);
         } else {
-            fair_queue.push_back(group);
+            turns.push_back(group);
         }
         Some(item)
     }

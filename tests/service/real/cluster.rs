@@ -65,7 +65,7 @@ impl Cluster {
         Err(format!("a port was taken {STARTS_MAX} times; see {}", keep.display()).into())
     }
 
-    /// Like [`Cluster::start`], with each node at its place and the balancer at an address of this
+    /// Like [`Cluster::start`], with each node in its network and the balancer at an address of this
     /// process.
     #[allow(dead_code, reason = "not every test has networks")]
     pub(crate) async fn start_at(
@@ -73,13 +73,15 @@ impl Cluster {
         networks: &[Network],
         balancer: SocketAddr,
     ) -> Result<Self> {
-        let http: Vec<SocketAddr> = networks.iter().map(|place| (place.ip, 8081).into()).collect();
-        let raft: Vec<SocketAddr> = networks.iter().map(|place| (place.ip, 7081).into()).collect();
+        let http: Vec<SocketAddr> =
+            networks.iter().map(|network| (network.ip, 8081).into()).collect();
+        let raft: Vec<SocketAddr> =
+            networks.iter().map(|network| (network.ip, 7081).into()).collect();
         let under = |id: usize| networks[id - 1].under.clone();
         let started = Self::start_with(keep, &http, &raft, balancer, &under).await?;
         let mut cluster = started.ok_or("a port is taken in a network of our own")?;
-        for (node, place) in cluster.nodes.iter_mut().zip(networks) {
-            node.restarted_under.clone_from(&place.under);
+        for (node, network) in cluster.nodes.iter_mut().zip(networks) {
+            node.restarted_under.clone_from(&network.under);
         }
         Ok(cluster)
     }
@@ -179,7 +181,7 @@ impl Cluster {
         Ok(self.nodes[id - 1].child.kill().await?)
     }
 
-    /// Restarts a node that has ended, on its own data. It keeps its place, but has no other
+    /// Restarts a node that has ended, on its own data. It keeps its network, but has no other
     /// command prefix.
     pub(crate) fn restart(&mut self, id: usize) -> Result<()> {
         let node = &mut self.nodes[id - 1];
