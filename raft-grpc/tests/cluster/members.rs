@@ -266,6 +266,7 @@ fn a_node_that_was_removed_says_so_at_once() {
             async |leader: RaftHandle<Counter>| leader.remove_member(id(gone), PATIENCE).await;
         order(cluster, remove).expect("it is removed");
     };
+    cluster.until_named();
     // A node that was down learns of its removal when the others refuse it.
     let away = cluster.follower();
     cluster.kill(away);

@@ -268,6 +268,17 @@ impl Cluster {
         })
     }
 
+    /// Waits until the log of every running node names the cluster, a moment after the first
+    /// election. Before that, nodes cannot tell it from another one of the same name.
+    pub fn until_named(&self) {
+        let is_named = |number| {
+            let status = self.handle(number).status().raft;
+            status.membership.cluster().is_some()
+                && status.commit.min(status.durable) >= status.membership_index
+        };
+        wait_for("the cluster's name", || self.running().into_iter().all(is_named).then_some(()));
+    }
+
     /// A running node that does not lead.
     pub fn follower(&self) -> usize {
         let leader = self.leader();

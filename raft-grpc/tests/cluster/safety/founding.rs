@@ -31,6 +31,7 @@ fn a_wrong_address_does_not_mix_a_new_cluster_with_another_one() {
     old.start(1);
     old.start(2);
     count(&old, 1, 10);
+    old.until_named();
     new.configs[2].peers.insert(id(2), old.configs[1].listen.to_string());
     new.start(1);
     new.start(3);
@@ -49,8 +50,10 @@ fn a_wrong_address_does_not_mix_two_old_clusters() {
     old.start(1);
     old.start(2);
     count(&old, 1, 10);
+    old.until_named();
     (1..=3).for_each(|number| other.start(number));
     count(&other, 1, 50);
+    other.until_named();
     other.kill(3);
     other.configs[2].peers.insert(id(2), old.configs[1].listen.to_string());
     std::fs::remove_file(other.configs[2].data_dir.join("ADDRESSES")).expect("it is there");
@@ -85,8 +88,14 @@ fn founders_with_different_lists_stop_and_say_so() {
     cluster.configs[1].peers.remove(&id(3));
     cluster.start(1);
     cluster.start(2);
-    let end = cluster.take(2);
-    let end = cluster.block_on(end.life_end());
+    // The node that is refused first stops, and then cannot refuse the other.
+    let [one, two] = [1, 2].map(|number| cluster.take(number));
+    let end = cluster.block_on(async {
+        tokio::select! {
+            end = one.life_end() => end,
+            end = two.life_end() => end,
+        }
+    });
     let Err(Fatal::NoFounder { why, .. }) = &*end else { panic!("{end:?}") };
     assert!(why.contains("{n1 n2}") && why.contains("{n1 n2 n3}"), "{why}");
 }
