@@ -381,11 +381,6 @@ impl Log {
         })
     }
 
-    /// Bytes of all entries.
-    pub(crate) fn bytes(&self) -> u64 {
-        self.end() + self.open_bytes - self.base_end
-    }
-
     /// Bytes of the entries after `from` up to `to`.
     pub(crate) fn bytes_between(&self, from: LogIndex, to: LogIndex) -> u64 {
         if from >= to {

@@ -36,6 +36,8 @@ impl Life {
             config.snapshot_chunk_bytes_max = 1;
         }
         config.lease_clock_drift_ppm = lease.then_some(1000);
+        // Tight limits are for reads that wait for their round.
+        config.read_requests_confirm = !tight;
         config.promotion = if promotes { Promotion::WhenCaughtUp } else { Promotion::Manual };
         let leads = leads && restored.lost == LogPosition::ZERO;
         let mut driven = Driven::new(config, &restored);
