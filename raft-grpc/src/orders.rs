@@ -217,6 +217,8 @@ impl Drop for PendingChanges {
 #[derive(Debug, Default)]
 pub(crate) struct PendingTransfer {
     waiting: Vec<Answer<NodeId>>,
+    /// The node that should take over.
+    target: Option<NodeId>,
 }
 
 impl PendingTransfer {
@@ -228,11 +230,19 @@ impl PendingTransfer {
 
     /// Answers the callers when an event shows how the transfer ended.
     pub(crate) fn on_event(&mut self, own: NodeId, event: &Event) {
-        let end = match event {
-            Event::TransferFailed { to } => Err(OrderError::DidNotTakeOver(*to)),
-            Event::Role { leader: Some(leader), .. } if *leader != own => Ok(*leader),
+        let end = match (event, self.target) {
+            (Event::TransferStarted { to }, _) => {
+                self.target = Some(*to);
+                return;
+            }
+            (Event::Role { leader: Some(leader), .. }, Some(_)) if *leader != own => Ok(*leader),
+            // The target did not campaign, or it lost and this node was elected again.
+            (Event::TransferFailed { .. } | Event::Role { leader: Some(_), .. }, Some(to)) => {
+                Err(OrderError::DidNotTakeOver(to))
+            }
             _ => return,
         };
+        self.target = None;
         for answer in self.waiting.drain(..) {
             let _ = answer.send(end.clone()); // The caller may have given up.
         }
@@ -448,6 +458,30 @@ mod tests {
             assert_eq!(begun.await.unwrap(), Err(OrderError::Unknown));
         }
         assert_eq!(waiting.await.unwrap(), Err(OrderError::ShuttingDown));
+    }
+
+    #[test]
+    fn a_transfer_ends_with_the_next_leader_even_if_that_is_the_old_one() {
+        use raft_core::{RoleKind, Term};
+        let led_by = |term, leader: Option<u64>| Event::Role {
+            role: if leader == Some(1) { RoleKind::Leader } else { RoleKind::Follower },
+            term: Term(term),
+            leader: leader.map(id),
+        };
+        let failed = Err(OrderError::DidNotTakeOver(id(2)));
+        let mut transfer = PendingTransfer::default();
+        for (next, end) in [(2, Ok(id(2))), (3, Ok(id(3))), (1, failed)] {
+            let (answer, mut answered) = oneshot::channel();
+            transfer.register(answer);
+            // The event of the node's own election may still be waiting when the transfer begins.
+            let started = Event::TransferStarted { to: id(2) };
+            for event in [led_by(1, Some(1)), started, led_by(2, None)] {
+                transfer.on_event(id(1), &event);
+                assert!(answered.try_recv().is_err(), "answered at {event:?}");
+            }
+            transfer.on_event(id(1), &led_by(3, Some(next)));
+            assert_eq!(answered.try_recv(), Ok(end));
+        }
     }
 
     /// The entries are on the disk until then.

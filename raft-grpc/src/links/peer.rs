@@ -117,7 +117,7 @@ struct LinkState {
     heard: AtomicBool,
     /// The reason why the peer refuses this node, as the peer words it.
     refusal: Mutex<Option<Refused>>,
-    /// Ends the pause before the next attempt, because the peer has shown that it is alive.
+    /// Ends the pause before the next attempt, because that is now likely to succeed.
     wake: Notify,
 }
 
@@ -188,6 +188,11 @@ impl Links {
         let mut groups = self.members.lock().unwrap_or_else(PoisonError::into_inner);
         if groups.get(&group) != Some(membership) {
             groups.insert(group, membership.clone());
+            // Nodes refuse a new member until they know it. Its links must not stay in their
+            // backoff after that: an election would lose its messages.
+            for link in self.links().values().filter(|link| !*link.state.connected.borrow()) {
+                link.state.wake.notify_one();
+            }
         }
         let is_peer = |id| are_peers(&groups, own, id);
         let mut links = self.links_mut();

@@ -53,3 +53,21 @@ async fn the_members_of_a_group_that_stops_are_forgotten_unless_another_one_has_
     links.leave_group(GroupId(2));
     assert!(linked(&links).is_empty());
 }
+
+/// A new member may be asked to lead at once, and then needs the votes of the nodes that refused it.
+#[tokio::test(start_paused = true)]
+async fn a_change_of_members_ends_the_backoff() {
+    let links = links();
+    // The clock is paused. This lets the tasks run, and is shorter than any backoff.
+    let run_tasks = || tokio::time::sleep(Duration::from_millis(1));
+    run_tasks().await;
+    let refused = Refused { why: Refusal::Stranger(id(1)).to_string(), ends_founder: false };
+    *links.links()[&id(2)].state.refusal() = Some(refused);
+
+    links.follow(GroupId(0), &members([1, 2, 3]));
+    run_tasks().await;
+    assert!(links.refusal().is_some(), "the same members are no reason for another attempt");
+    links.follow(GroupId(0), &members([1, 2, 3, 4]));
+    run_tasks().await;
+    assert_eq!(links.refusal(), None, "another attempt has replaced the refusal");
+}
