@@ -28,6 +28,10 @@ pub(crate) const ORDERS_MAX: usize = 64;
 /// How long to wait before a request that is not possible yet is retried.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
+/// No retry begins with less time left: it might time out, and then the caller would learn neither
+/// the reason of the refusals nor that nothing was done.
+const RETRY_TIME_MIN: Duration = Duration::from_millis(100);
+
 /// How long a leadership transfer waits for a voter that can take over.
 const TRANSFER_PATIENCE: Duration = Duration::from_secs(1);
 
@@ -292,11 +296,8 @@ impl Orders {
     async fn change(&self, edit: &Edit, deadline: Instant) -> Result<(), OrderError> {
         loop {
             let end = self.give(|answer| Order::Change(edit.clone(), answer), deadline).await;
-            match end {
-                Err(why) if why.may_pass() && Instant::now() + RETRY_PAUSE < deadline => {
-                    tokio::time::sleep(RETRY_PAUSE).await;
-                }
-                end => return end,
+            if !(end.as_ref().is_err_and(OrderError::may_pass) && pause_for_retry(deadline).await) {
+                return end;
             }
         }
     }
@@ -306,20 +307,18 @@ impl Orders {
         // A newly elected leader has not heard from all voters yet.
         let patient_until = deadline.min(Instant::now() + TRANSFER_PATIENCE);
         loop {
-            match self.give(|answer| Order::Transfer(to, answer), deadline).await {
+            let end = self.give(|answer| Order::Transfer(to, answer), deadline).await;
+            let until = match end {
                 Err(OrderError::Transfer(TransferRefusal::AlreadyLeads)) => {
-                    return to.ok_or(OrderError::Transfer(TransferRefusal::AlreadyLeads));
+                    return to.map_or(end, Ok);
                 }
-                Err(OrderError::Transfer(TransferRefusal::NotAlive))
-                    if Instant::now() + RETRY_PAUSE < patient_until =>
-                {
-                    tokio::time::sleep(RETRY_PAUSE).await;
-                }
+                Err(OrderError::Transfer(TransferRefusal::NotAlive)) => patient_until,
                 // This leader continues to lead meanwhile.
-                Err(OrderError::NotCaughtUp { .. }) if Instant::now() + RETRY_PAUSE < deadline => {
-                    tokio::time::sleep(RETRY_PAUSE).await;
-                }
-                end => return end,
+                Err(OrderError::NotCaughtUp { .. }) => deadline,
+                _ => return end,
+            };
+            if !pause_for_retry(until).await {
+                return end;
             }
         }
     }
@@ -359,164 +358,15 @@ impl Orders {
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use raft_core::LogIndex;
-
-    use super::*;
-
-    fn id(id: u64) -> NodeId {
-        NodeId::new(id).unwrap()
+/// Pauses before a retry, and returns whether there is time for one.
+async fn pause_for_retry(deadline: Instant) -> bool {
+    if Instant::now() + RETRY_PAUSE + RETRY_TIME_MIN >= deadline {
+        return false;
     }
-
-    fn members(voters: &[u64], learners: &[u64]) -> Membership {
-        let ids = |ids: &[u64]| ids.iter().map(|&number| id(number)).collect::<Vec<_>>();
-        Membership::from_parts(ids(voters), [], ids(learners)).unwrap()
-    }
-
-    #[test]
-    fn steps_lead_where_they_say_and_twice_is_once() {
-        let now = members(&[1, 2, 3], &[4]);
-        let after = |edit| target(&now, &edit);
-        let add = |number| Edit::AddLearner {
-            id: id(number),
-            address: "there:1".into(),
-            note: String::new(),
-        };
-        assert_eq!(after(add(5)), Ok(Some(members(&[1, 2, 3], &[4, 5]))));
-        assert_eq!(after(add(4)), Ok(None));
-        assert_eq!(after(add(1)), Ok(None), "it is more than that");
-        assert_eq!(after(Edit::Promote(id(4))), Ok(Some(members(&[1, 2, 3, 4], &[]))));
-        assert_eq!(after(Edit::Promote(id(1))), Ok(None));
-        assert_eq!(after(Edit::Promote(id(5))), Err(OrderError::NotAMember(id(5))));
-        assert_eq!(after(Edit::Remove(id(2))), Ok(Some(members(&[1, 3], &[4]))));
-        assert_eq!(after(Edit::Remove(id(4))), Ok(Some(members(&[1, 2, 3], &[]))));
-        assert_eq!(after(Edit::Remove(id(5))), Ok(None));
-        let only = |ids: &[u64]| Edit::SetVoters(ids.iter().map(|&number| id(number)).collect());
-        assert_eq!(after(only(&[4, 2, 4])), Ok(Some(members(&[2, 4], &[]))));
-        assert_eq!(after(only(&[1])), Ok(Some(members(&[1], &[4]))));
-        assert_eq!(after(only(&[3, 2, 1])), Ok(None));
-        assert_eq!(after(only(&[1, 5])), Err(OrderError::NotAMember(id(5))));
-        assert_eq!(after(only(&[])), Err(OrderError::LastVoter(id(1))));
-        let alone = members(&[1], &[2]);
-        assert_eq!(target(&alone, &Edit::Remove(id(1))), Err(OrderError::LastVoter(id(1))));
-    }
-
-    #[test]
-    fn a_learner_votes_when_it_has_answered_and_lacks_little() {
-        let config = raft_core::Config::new(id(1), 1);
-        let restored = raft_core::Restored::empty(members(&[1, 2, 3], &[4]));
-        let node = raft_core::Node::new(config, restored, raft_core::Instant::default()).unwrap();
-        let mut status = node.status();
-        status.last.index = LogIndex(5000);
-        let peer = |match_index, recently_active, pace| {
-            let mut peer = PeerStatus::new(id(4));
-            (peer.match_index, peer.next_index) = (LogIndex(match_index), LogIndex(5001));
-            (peer.recently_active, peer.pace) = (recently_active, pace);
-            peer
-        };
-        let not_yet = |lag| Err(OrderError::NotCaughtUp { id: id(4), lag });
-        assert_eq!(has_caught_up(&status, id(4)), not_yet(Lag::Silent), "not known yet");
-        for (peer, end) in [
-            (peer(4000, true, PeerPace::Replicate), Ok(())),
-            (peer(3999, true, PeerPace::Replicate), not_yet(Lag::Entries(1001))),
-            (peer(5000, false, PeerPace::Replicate), not_yet(Lag::Silent)),
-            (peer(5000, true, PeerPace::Probe), not_yet(Lag::Entries(0))),
-            (peer(4999, true, PeerPace::Snapshot { held: 7 }), not_yet(Lag::Snapshot { held: 7 })),
-        ] {
-            status.peers = vec![peer];
-            assert_eq!(has_caught_up(&status, id(4)), end, "{peer:?}");
-        }
-    }
-
-    #[tokio::test]
-    async fn who_waits_when_the_node_ends_is_told_what_is_certain() {
-        let (queue, mut inbox) = mpsc::channel(ORDERS_MAX);
-        let orders = Orders::new(queue);
-        let deadline = Instant::now() + Duration::from_secs(60);
-        let carry_out = |wanted| {
-            let orders = orders.clone();
-            tokio::spawn(async move { orders.carry_out(&wanted, deadline).await })
-        };
-        let position = LogPosition::new(raft_core::Term(1), LogIndex(9));
-        let (mut changes, mut transfer) = (PendingChanges::default(), PendingTransfer::default());
-        let begun =
-            [LeaderOrder::Change(Edit::Remove(id(2))), LeaderOrder::Transfer(None)].map(carry_out);
-        for _ in &begun {
-            match inbox.recv().await.unwrap() {
-                Order::Change(_, answer) => changes.register(position, answer),
-                Order::Transfer(_, answer) => transfer.register(answer),
-                Order::Snapshot(_) | Order::Forget(_) => panic!("nobody asked for it"),
-            }
-        }
-        let waiting = carry_out(LeaderOrder::Change(Edit::Remove(id(3))));
-        while inbox.is_empty() {
-            tokio::task::yield_now().await;
-        }
-        drop((inbox, changes, transfer));
-        for begun in begun {
-            assert_eq!(begun.await.unwrap(), Err(OrderError::Unknown));
-        }
-        assert_eq!(waiting.await.unwrap(), Err(OrderError::ShuttingDown));
-    }
-
-    #[test]
-    fn a_transfer_ends_with_the_next_leader_even_if_that_is_the_old_one() {
-        use raft_core::{RoleKind, Term};
-        let led_by = |term, leader: Option<u64>| Event::Role {
-            role: if leader == Some(1) { RoleKind::Leader } else { RoleKind::Follower },
-            term: Term(term),
-            leader: leader.map(id),
-        };
-        let failed = Err(OrderError::DidNotTakeOver(id(2)));
-        let mut transfer = PendingTransfer::default();
-        for (next, end) in [(2, Ok(id(2))), (3, Ok(id(3))), (1, failed)] {
-            let (answer, mut answered) = oneshot::channel();
-            transfer.register(answer);
-            // The event of the node's own election may still be waiting when the transfer begins.
-            let started = Event::TransferStarted { to: id(2) };
-            for event in [led_by(1, Some(1)), started, led_by(2, None)] {
-                transfer.on_event(id(1), &event);
-                assert!(answered.try_recv().is_err(), "answered at {event:?}");
-            }
-            transfer.on_event(id(1), &led_by(3, Some(next)));
-            assert_eq!(answered.try_recv(), Ok(end));
-        }
-    }
-
-    /// The entries are on the disk until then.
-    #[tokio::test(start_paused = true)]
-    async fn entries_are_deleted_once_there_is_room_to_write_the_others_again() {
-        let (queue, mut inbox) = mpsc::channel(ORDERS_MAX);
-        let orders = Orders::new(queue);
-        for (answers, pauses, end) in
-            [(&[false, true][..], 2, Ok(())), (&[false][..], 1, Err(OrderError::Timeout))]
-        {
-            let driver = async {
-                for done in answers {
-                    let Some(Order::Forget(answer)) = inbox.recv().await else {
-                        panic!("no order")
-                    };
-                    answer.send(Ok(*done)).unwrap();
-                }
-            };
-            let deadline = Instant::now() + pauses * FORGET_PAUSE;
-            assert_eq!(tokio::join!(orders.forget(deadline), driver).0, end);
-        }
-    }
-
-    #[tokio::test]
-    async fn an_address_that_is_none_is_refused_before_it_is_queued() {
-        let (queue, mut inbox) = mpsc::channel(ORDERS_MAX);
-        let orders = Orders::new(queue);
-        let deadline = Instant::now() + Duration::from_secs(60);
-        let note = String::new();
-        for (address, note) in [("no port", note), ("there:1", "two\nlines".to_owned())] {
-            let address = address.to_owned();
-            let add = Edit::AddLearner { id: id(4), address: address.clone(), note };
-            let end = orders.carry_out(&LeaderOrder::Change(add), deadline).await;
-            assert_eq!(end, Err(OrderError::BadAddress(address)));
-        }
-        assert!(inbox.try_recv().is_err());
-    }
+    tokio::time::sleep(RETRY_PAUSE).await;
+    // On a busy machine the pause may have been much longer.
+    Instant::now() + RETRY_TIME_MIN < deadline
 }
+
+#[cfg(test)]
+mod tests;
