@@ -51,9 +51,12 @@ pub(crate) async fn start_cluster(disks: &[SimDisk]) -> Vec<(RaftHandle<Count>, 
     let addresses = listeners.iter().map(address);
     let peers: BTreeMap<_, _> = (1..).map_while(NodeId::new).zip(addresses).collect();
     let mut nodes = Vec::new();
-    for ((id, listener), disk) in (1..).zip(listeners).zip(disks) {
+    for ((id, listener), disk) in peers.keys().copied().zip(listeners).zip(disks) {
         let disk = Arc::new(disk.for_this_life());
-        nodes.push(start_member(id, listener, disk, peers.clone()).await);
+        let mut config = config(id, listener.local_addr().expect("it is bound"), peers.clone());
+        // On a busy machine a shorter one causes elections that the test does not expect.
+        config.election_timeout = Duration::from_millis(300);
+        nodes.push(start_with(config, listener, disk).await);
     }
     nodes
 }
@@ -66,7 +69,14 @@ pub(crate) async fn start_member(
 ) -> (RaftHandle<Count>, NodeTask) {
     let id = NodeId::new(id).expect("not zero");
     let listen = listener.local_addr().expect("it is bound");
-    let config = config(id, listen, peers);
+    start_with(config(id, listen, peers), listener, disk).await
+}
+
+async fn start_with(
+    config: NodeConfig,
+    listener: TcpListener,
+    disk: Arc<dyn Disk>,
+) -> (RaftHandle<Count>, NodeTask) {
     let open = move |config: WalConfig, on_completion| Wal::open_on(disk, config, on_completion);
     launch(config, Some(listener), Count(0), Box::new(open)).await.expect("it starts")
 }

@@ -25,6 +25,16 @@ fn order<T>(
     }
 }
 
+/// Transfers leadership to a node. One that is still connecting to the others may lose an election.
+fn make_leader(cluster: &Cluster, number: usize) {
+    wait_for("a node to take over", || {
+        let leader = cluster.handle(cluster.leader());
+        let end = cluster.block_on(leader.transfer_leadership(Some(id(number)), PATIENCE));
+        assert_ne!(end, Err(OrderError::Timeout));
+        (end == Ok(id(number))).then_some(())
+    });
+}
+
 /// Removes a node, and adds one with the same id and an empty directory.
 fn replace(cluster: &mut Cluster, number: usize) {
     if cluster.running().contains(&number) {

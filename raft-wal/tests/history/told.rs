@@ -86,7 +86,9 @@ fn a_failure_is_told_as_what_it_was() {
         gate.recv_timeout(PATIENCE).ok();
     };
     let watched = Watched::on(&disk);
-    let Opened { wal, .. } = Wal::open_on(watched.clone(), config(), tell).unwrap();
+    // A mark that became due at the gate would be the write that fails.
+    let config = with(config(), |it| it.mark_after = 100 * PATIENCE);
+    let Opened { wal, .. } = Wal::open_on(watched.clone(), config, tell).unwrap();
     wal.submit(entry(1));
     durable(&completions);
     watched.seen();

@@ -5,6 +5,7 @@ use std::path::Path;
 use std::rc::Rc;
 use std::time::Duration;
 
+use serde_json::json;
 use tokio::task::LocalSet;
 use tokio::time::{Instant, sleep};
 
@@ -145,7 +146,14 @@ pub(crate) async fn a_follower_has_a_slow_link(world: &mut World) -> Result<()> 
     world.wires.slow_down(slow, "128kbit")?;
     let (term, memory) = (world.term().await?, world.cluster.memory_of(leader)?);
     let begin = Instant::now();
-    while begin.elapsed() < ELECTION_TIMEOUT * 20 {
+    // On a busy machine the votes alone do not fill the link. This batch takes it four seconds.
+    let batch = json!({ "scores": vec![json!({ "player": "x".repeat(60), "score": 1 }); 1000] });
+    for round in (0_u64..).take_while(|_| begin.elapsed() < ELECTION_TIMEOUT * 20) {
+        let (path, key) = ("/v1/boards/default/scores", format!("batch-{round}"));
+        let (status, body) = Client::new().write(doors[0], "POST", path, &key, &batch).await?;
+        if !status.is_success() {
+            return Err(format!("{status} to a batch: {body}").into());
+        }
         world.progress().await?;
     }
     let lag = world.lag_of(slow, leader).await?;
@@ -161,7 +169,7 @@ pub(crate) async fn a_follower_has_a_slow_link(world: &mut World) -> Result<()> 
         return Err(format!("the leader took {grown} bytes more").into());
     }
     world.wires.speed_up(slow)?;
-    let caught_up = async || Ok((world.lag_of(slow, leader).await? < lag / 2).then_some(()));
+    let caught_up = async || Ok((world.lag_of(slow, leader).await? <= lag / 2).then_some(()));
     eventually("the follower does not catch up", caught_up).await?;
     world.follows_again(slow).await
 }

@@ -1,7 +1,7 @@
 //! Founding clusters with different lists of peers, with outdated addresses, or beside another
 //! cluster.
 
-use super::{count, order};
+use super::{count, make_leader};
 use crate::harness::{Cluster, PATIENCE, address, id};
 use raft_grpc::{Consistency, Fatal};
 
@@ -58,7 +58,7 @@ fn a_wrong_address_does_not_mix_two_old_clusters() {
     other.configs[2].peers.insert(id(2), old.configs[1].listen.to_string());
     std::fs::remove_file(other.configs[2].data_dir.join("ADDRESSES")).expect("it is there");
     other.start(3);
-    order(&other, async |leader| leader.transfer_leadership(Some(id(3)), PATIENCE).await);
+    make_leader(&other, 3);
     count(&other, 1, 50);
     assert_eq!([sum(&old, 1), sum(&old, 2), sum(&other, 3)], [10, 10, 100]);
 }

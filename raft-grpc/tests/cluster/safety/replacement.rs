@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::{catches_up, count, order, replace};
+use super::{catches_up, count, make_leader, order, replace};
 use crate::harness::{Cluster, PATIENCE, id, number_command, wait_for};
 use raft_grpc::{Fatal, LogIndex, NodeConfig, RoleKind};
 
@@ -97,7 +97,7 @@ fn away_while_another_is_replaced() -> Cluster {
 #[test]
 fn a_node_that_was_away_follows_a_leader_that_was_replaced() {
     let mut cluster = away_while_another_is_replaced();
-    order(&cluster, async |leader| leader.transfer_leadership(Some(id(3)), PATIENCE).await);
+    make_leader(&cluster, 3);
     count(&cluster, 1, 100);
     cluster.start(2);
     catches_up(&cluster, 2);
