@@ -24,6 +24,7 @@ use std::hash::{BuildHasher as _, RandomState};
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::BufMut as _;
 use raft_state_machine::{LogPosition, Timestamp};
 use xxhash_rust::xxh3::xxh3_128_with_seed;
 
@@ -39,7 +40,7 @@ mod records;
 use batches::Batches;
 pub(crate) use batches::{Batch, BatchRecords};
 use packed_key::PackedKey;
-use records::RECORDS_MAX;
+use records::{RECORDS_MAX, put_after_key};
 pub(crate) use records::{Record, Records};
 
 /// The maximum length of a key, in characters of one byte each.
@@ -173,7 +174,7 @@ impl Default for Limits {
 
 /// The table of known keys, with the decision under each.
 ///
-/// Invariants: `numbers` has exactly the records of `records`, each by the hash of its key;
+/// Invariants: `numbers` has exactly the records of `records`, each by the hash of its key's text;
 /// `digest` is that of `records`.
 #[derive(Clone, Debug, Default)]
 pub struct IdempotencyTable {
@@ -259,8 +260,9 @@ impl IdempotencyTable {
     /// Looks up the decision under a key.
     #[must_use]
     pub fn look_up(&self, asked: Asked<'_>) -> Known {
-        PackedKey::with(asked.key, |key| match self.find(self.hasher.hash_one(key), key) {
-            None => match self.batches.find(self.hasher.hash_one(asked.key), asked.key) {
+        let hash = self.hasher.hash_one(asked.key);
+        match self.find(hash, asked.key) {
+            None => match self.batches.find(hash, asked.key) {
                 Some(batch) if batch.fingerprint != asked.fingerprint => Known::ForAnother,
                 _ => Known::No,
             },
@@ -268,7 +270,7 @@ impl IdempotencyTable {
                 Known::Decided(record.decision)
             }
             Some(_) => Known::ForAnother,
-        })
+        }
     }
 
     /// Remembers the decision at `timestamp` under a key, and drops old keys. A known key stays as
@@ -294,17 +296,16 @@ impl IdempotencyTable {
         timestamp: Timestamp,
         decision: Decision,
     ) -> bool {
-        PackedKey::with(asked.key, |key| {
-            let hash = self.hasher.hash_one(key);
-            if self.find(hash, key).is_some() {
-                return false;
-            }
-            let record = Record { key, fingerprint: asked.fingerprint, timestamp, decision };
-            self.digest.add_record(&record);
-            let number = self.records.push(&record);
-            self.numbers.insert(hash, number);
-            true
-        })
+        let hash = self.hasher.hash_one(asked.key);
+        if self.find(hash, asked.key).is_some() {
+            return false;
+        }
+        self.add_to_digest(asked, timestamp, decision);
+        let number = PackedKey::with(asked.key, |key| {
+            self.records.push(&Record { key, fingerprint: asked.fingerprint, timestamp, decision })
+        });
+        self.numbers.insert(hash, number);
+        true
     }
 
     /// Adds a record to the digest only.
@@ -314,10 +315,7 @@ impl IdempotencyTable {
         timestamp: Timestamp,
         decision: Decision,
     ) {
-        PackedKey::with(asked.key, |key| {
-            let record = Record { key, fingerprint: asked.fingerprint, timestamp, decision };
-            self.digest.add_record(&record);
-        });
+        with_digest_bytes(asked, timestamp, decision, |bytes| self.digest.add(bytes));
     }
 
     /// Adds the record of a request with several scores to the digest only.
@@ -325,40 +323,45 @@ impl IdempotencyTable {
         self.digest.add(&batch.hashed());
     }
 
-    fn find(&self, hash: u64, key: PackedKey<'_>) -> Option<Record<'_>> {
-        let number = self.numbers.find(hash, |number| self.records.has(number, key))?;
-        self.records.get(number)
+    fn find(&self, hash: u64, key: &str) -> Option<Record<'_>> {
+        // Most keys are new. Then no record has their hash, and they need not be packed here.
+        let has_key = |number| PackedKey::with(key, |key| self.records.has(number, key));
+        self.records.get(self.numbers.find(hash, has_key)?)
     }
 
     fn oldest_may_go(&self, now: Timestamp) -> bool {
-        let Some((_, oldest)) = self.records.oldest() else {
-            return false;
+        let is_old = |(_, oldest): (u32, Record<'_>)| {
+            Duration::from_millis(now.0.saturating_sub(oldest.timestamp.0)) > self.limits.age
         };
-        let len = self.len();
-        if len > self.limits.kept_at_most.min(RECORDS_MAX) {
-            return true;
-        }
-        let age = Duration::from_millis(now.0.saturating_sub(oldest.timestamp.0));
-        len > self.limits.kept_at_least && age > self.limits.age
+        self.len() > self.limits.kept_at_most.min(RECORDS_MAX)
+            || self.len() > self.limits.kept_at_least && self.records.oldest().is_some_and(is_old)
     }
 
     fn drop_oldest(&mut self) {
-        if let Some((number, record)) = self.records.oldest() {
-            self.digest.remove_record(&record);
-            self.numbers.remove(self.hasher.hash_one(record.key), number);
-            self.records.drop_oldest();
-        }
+        let Some((number, record)) = self.records.oldest() else { return };
+        let Record { key, fingerprint, timestamp, decision } = record;
+        key.with_text(|key| {
+            let asked = Asked { key, fingerprint };
+            with_digest_bytes(asked, timestamp, decision, |bytes| self.digest.remove(bytes));
+            self.numbers.remove(self.hasher.hash_one(key), number);
+        });
+        self.records.drop_oldest();
     }
 }
 
-impl Digest {
-    fn add_record(&mut self, record: &Record<'_>) {
-        codec::small(|bytes| record.put_hashed(bytes), |bytes| self.add(bytes));
-    }
-
-    fn remove_record(&mut self, record: &Record<'_>) {
-        codec::small(|bytes| record.put_hashed(bytes), |bytes| self.remove(bytes));
-    }
+/// Passes the bytes of a record in the digest to `take`: `k`, and then those of [`Record::put`].
+fn with_digest_bytes(
+    asked: Asked<'_>,
+    timestamp: Timestamp,
+    decision: Decision,
+    take: impl FnOnce(&[u8]),
+) {
+    let put = |bytes: &mut &mut [u8]| {
+        bytes.put_u8(b'k');
+        codec::put_short_text(bytes, asked.key);
+        put_after_key(bytes, asked.fingerprint, timestamp, decision);
+    };
+    codec::small(put, take);
 }
 
 #[cfg(test)]

@@ -15,7 +15,7 @@ const HAS_FORM: u8 = 0xf0;
 const DIGITS: &[u8; 16] = b"0123456789abcdef";
 
 /// A key: its form and 16 bytes, or its length and its text. Only equal texts give equal keys.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct PackedKey<'a>(&'a [u8]);
 
 impl<'a> PackedKey<'a> {
@@ -49,6 +49,13 @@ impl<'a> PackedKey<'a> {
 
     pub(super) const fn bytes(self) -> &'a [u8] {
         self.0
+    }
+
+    /// Unpacks the text, and passes it to `take`.
+    pub(super) fn with_text(self, take: impl FnOnce(&str)) {
+        let take =
+            |bytes: &[u8]| take(str::from_utf8(&bytes[1..]).expect("it was packed from a text"));
+        codec::small(|bytes| self.put_text(bytes), take);
     }
 
     /// Appends the text after its length, like [`codec::put_short_text`].

@@ -24,20 +24,23 @@ pub(crate) struct Record<'a> {
 impl Record<'_> {
     /// Appends key, fingerprint, timestamp, term, index and outcome, in the format of a snapshot.
     pub(crate) fn put(&self, bytes: &mut impl BufMut) {
-        let Self { key, fingerprint, timestamp, decision: Decision { position, outcome } } = self;
-        key.put_text(bytes);
-        bytes.put_u128_le(*fingerprint);
-        bytes.put_u64_le(timestamp.0);
-        bytes.put_u64_le(position.term.0);
-        bytes.put_u64_le(position.index.0);
-        outcome.put(bytes);
+        self.key.put_text(bytes);
+        put_after_key(bytes, self.fingerprint, self.timestamp, self.decision);
     }
+}
 
-    /// Appends the bytes for the digest: `k`, and then those of [`Record::put`].
-    pub(super) fn put_hashed(&self, bytes: &mut impl BufMut) {
-        bytes.put_u8(b'k');
-        self.put(bytes);
-    }
+/// Appends the part of [`Record::put`] that follows the key.
+pub(super) fn put_after_key(
+    bytes: &mut impl BufMut,
+    fingerprint: u128,
+    timestamp: Timestamp,
+    Decision { position, outcome }: Decision,
+) {
+    bytes.put_u128_le(fingerprint);
+    bytes.put_u64_le(timestamp.0);
+    bytes.put_u64_le(position.term.0);
+    bytes.put_u64_le(position.index.0);
+    outcome.put(bytes);
 }
 
 /// The size of a chunk. All chunks have the same size, so that the memory of a dropped one fits the
