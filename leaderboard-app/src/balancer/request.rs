@@ -9,7 +9,6 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use http::header::{
     ACCEPT, CONNECTION, CONTENT_LENGTH, EXPECT, HOST, HeaderMap, HeaderName, HeaderValue,
-    PROXY_AUTHENTICATE, PROXY_AUTHORIZATION, TE, TRAILER, TRANSFER_ENCODING, UPGRADE,
 };
 use http::uri::PathAndQuery;
 use http::{Method, Request, Version, request};
@@ -24,20 +23,6 @@ use super::session::Session;
 use crate::edge::duration::parse_request_timeout;
 use crate::edge::headers::{CONSISTENCY, IDEMPOTENCY_KEY, REQUEST_TIMEOUT};
 use crate::routes::{self, Kind};
-
-/// Headers that concern one connection only (RFC 9110 §7.6.1), whether `Connection` names them or
-/// not.
-static HOP_BY_HOP: [HeaderName; 9] = [
-    CONNECTION,
-    HeaderName::from_static("keep-alive"),
-    HeaderName::from_static("proxy-connection"),
-    PROXY_AUTHENTICATE,
-    PROXY_AUTHORIZATION,
-    TE,
-    TRAILER,
-    TRANSFER_ENCODING,
-    UPGRADE,
-];
 
 const ALLOWED_METHODS: &str = "GET, HEAD, POST, PUT, PATCH, DELETE, OPTIONS";
 
@@ -246,19 +231,37 @@ where
     Ok(all.freeze())
 }
 
+/// Whether a header concerns one connection only (RFC 9110 §7.6.1), even if `Connection` does not
+/// name it.
+fn is_hop_by_hop(name: &HeaderName) -> bool {
+    matches!(
+        name.as_str(),
+        "connection"
+            | "keep-alive"
+            | "proxy-authenticate"
+            | "proxy-authorization"
+            | "proxy-connection"
+            | "te"
+            | "trailer"
+            | "transfer-encoding"
+            | "upgrade"
+    )
+}
+
 /// Removes headers that concern only the connection of this message.
 pub(super) fn remove_hop_by_hop(headers: &mut HeaderMap) {
-    if !headers.keys().any(|name| HOP_BY_HOP.contains(name)) {
+    if !headers.keys().any(is_hop_by_hop) {
         return; // As for most messages. Comparing names is cheaper than hashing them.
     }
-    let named: Vec<HeaderName> = headers
+    let names: Vec<HeaderName> = headers
         .get_all(CONNECTION)
         .iter()
         .filter_map(|value| value.to_str().ok())
         .flat_map(|value| value.split(','))
         .filter_map(|name| name.trim().parse().ok())
+        .chain(headers.keys().filter(|name| is_hop_by_hop(name)).cloned())
         .collect();
-    for name in named.iter().chain(&HOP_BY_HOP) {
+    for name in names {
         headers.remove(name);
     }
 }

@@ -153,7 +153,7 @@ fn may_be_a_refusal(head: &response::Parts) -> bool {
 }
 
 fn is_problem(headers: &HeaderMap) -> bool {
-    headers.get(CONTENT_TYPE).is_some_and(|value| {
-        value.as_bytes().to_ascii_lowercase().starts_with(b"application/problem+json")
-    })
+    let problem = b"application/problem+json";
+    let start = headers.get(CONTENT_TYPE).and_then(|value| value.as_bytes().get(..problem.len()));
+    start.is_some_and(|start| start.eq_ignore_ascii_case(problem))
 }
