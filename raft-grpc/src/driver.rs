@@ -4,7 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use raft_core::{
-    GroupId, Input, Instant as Moment, LogIndex, Node, Output, RoleKind, Snapshot, SnapshotId,
+    Event, GroupId, Input, Instant as Moment, LogIndex, Node, Output, RoleKind, Snapshot,
+    SnapshotId,
 };
 use raft_wal::{Completion, Repair, Wal};
 
@@ -346,8 +347,12 @@ impl Driver {
         }
         for event in events.drain(..) {
             follow_members(self.group, &event, &self.node, &self.identity, &self.links);
-            self.state.transfer.on_event(self.publisher.id(), &event);
+            if let Event::Role { role: RoleKind::Follower, leader: Some(_), .. } = event {
+                self.state.full_disk.on_other_leader();
+            }
+            // In this order, so that the caller of a transfer finds the new leader published.
             self.publisher.on_event(&event);
+            self.state.transfer.on_event(self.publisher.id(), &event);
             self.event_logger.tell(self.publisher.id(), &event, || self.links.refusal());
         }
     }

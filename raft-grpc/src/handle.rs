@@ -300,8 +300,8 @@ impl<S: StateMachine> RaftHandle<S> {
     /// once if the node is already a voter.
     ///
     /// # Errors
-    /// See [`OrderError`]. [`OrderError::NotCaughtUp`] says what the node still lacked at the
-    /// timeout.
+    /// See [`OrderError`]. [`OrderError::NotCaughtUp`] says what the node still lacked shortly
+    /// before the timeout.
     pub async fn promote(&self, id: NodeId, timeout: Duration) -> Result<(), OrderError> {
         self.change(Edit::Promote(id), timeout).await
     }

@@ -103,14 +103,15 @@ impl FullDisk {
         self.segment_bytes / 4
     }
 
+    /// Notes that another node leads. Stepping down is not enough: this node may be elected again.
+    pub(crate) fn on_other_leader(&mut self) {
+        self.has_handed_over |= self.offer_again_at.is_some();
+    }
+
     /// Whether this node, if it leads, should offer its leadership now.
     pub(crate) fn offers_leadership(&mut self, leads: bool, now: Moment) -> bool {
-        if !leads {
-            self.has_handed_over |= self.offer_again_at.is_some();
-            return false;
-        }
         let is_due = self.offer_again_at.is_none_or(|at| at <= now);
-        let offers = self.is_full && !self.has_handed_over && is_due;
+        let offers = leads && self.is_full && !self.has_handed_over && is_due;
         if offers {
             self.offer_again_at = Some(now.after(OFFER_INTERVAL));
         }
@@ -184,6 +185,8 @@ mod tests {
             assert!(!disk.offers_leadership(true, at(start + 1)), "the first offer stands");
             assert!(disk.offers_leadership(true, at(start + 5)), "nobody took it");
             assert!(!disk.offers_leadership(false, at(start + 6)));
+            assert!(disk.offers_leadership(true, at(start + 10)), "the target lost its election");
+            disk.on_other_leader();
             assert!(!disk.offers_leadership(true, at(start + 20)), "it came back");
             disk.begin_turn(Space::Ample, 32 << 10);
         }

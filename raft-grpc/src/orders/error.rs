@@ -56,7 +56,7 @@ pub enum OrderError {
     /// The node is the only voter, so nobody could vote after its removal.
     #[error("{0} is the only voter and cannot be removed")]
     LastVoter(NodeId),
-    /// The node did not take over, so the old leader continues.
+    /// The node did not take over, so the old leader continues, or was elected again.
     #[error("{0} did not take over; check that it is running and has caught up")]
     DidNotTakeOver(NodeId),
     /// The change was started, but another leader's log replaced it: it has no effect.
