@@ -133,7 +133,9 @@ async fn a_leader_on_a_full_disk_lets_another_one_lead_and_catches_up_when_there
     // Proposals may fail during the handover, or have an unknown outcome; all acknowledged ones
     // must be applied.
     let (mut acknowledged, mut unsure) = (1, 0);
-    for _ in 0..400 {
+    let begin = std::time::Instant::now();
+    while acknowledged < 400 {
+        assert!(begin.elapsed() < Duration::from_secs(60), "the others have room: {acknowledged}");
         match full.propose(command.clone()).await {
             Ok(_) => acknowledged += 1,
             Err(ProposeError::NotApplied(_)) => {}
@@ -142,7 +144,6 @@ async fn a_leader_on_a_full_disk_lets_another_one_lead_and_catches_up_when_there
     }
     let status = low.wait_for(|status| status.log.space == Space::Low).await.unwrap().clone();
     assert_ne!(status.raft.leader, Some(status.raft.id), "another one leads");
-    assert!(acknowledged > 300, "the others have room: {acknowledged}");
 
     disks[first].set_capacity(None);
     low.wait_for(|status| status.log.space == Space::Ample).await.unwrap();

@@ -211,6 +211,7 @@ fn a_snapshot_is_cut_when_asked_for() {
     for _ in 0..10 {
         cluster.propose(1, 1).expect("nothing is broken");
     }
+    cluster.agreed_state();
     let handle = cluster.handle(2);
     let snapshot = cluster.block_on(handle.snapshot(PATIENCE)).expect("there is something to keep");
     let told = || handle.status().raft.snapshot.filter(|held| *held == snapshot).map(drop);
@@ -231,20 +232,17 @@ fn a_voter_that_lost_its_directory_is_not_let_in_until_it_is_added_anew() {
     cluster.kill(wiped);
     let at = leader(&cluster);
     std::fs::remove_dir_all(&cluster.configs[wiped - 1].data_dir).expect("it is there");
-    cluster.start(wiped);
-    wait_for("the others to refuse it", || {
-        let refusals = lines_with(&["refused a peer", "came back with another data directory"]);
-        (refusals > 0).then_some(())
-    });
     let there = cluster.configs[wiped - 1].listen.to_string();
-    let refused = wait_for("the leader to refuse it, too", || {
+    // The node stops at the first refusal, perhaps before it has reached the leader.
+    let refused = wait_for("the leader to refuse it", || {
+        cluster.start(wiped);
+        let node = cluster.take(wiped);
+        let end = cluster.block_on(node.life_end());
+        assert!(matches!(*end, Err(Fatal::LostDirectory { .. })), "it must not campaign: {end:?}");
         cluster.block_on(at.add_member(id(wiped), &there, PATIENCE)).err()
     });
     assert_eq!(refused, OrderError::LostDirectory(id(wiped)));
-    let node = cluster.take(wiped);
-    let end = cluster.block_on(node.life_end());
-    assert!(matches!(*end, Err(Fatal::LostDirectory { .. })), "it must not campaign: {end:?}");
-    drop((end, node));
+    assert!(lines_with(&["refused a peer", "came back with another data directory"]) > 0);
     let number = id(wiped);
     cluster.block_on(at.remove_member(number, PATIENCE)).expect("it is removed");
     std::fs::remove_dir_all(&cluster.configs[wiped - 1].data_dir).expect("it is there");

@@ -110,8 +110,7 @@ async fn a_program_of_the_first_release_works() {
     let other = other.unwrap().status().raft.id;
     assert_eq!(node.transfer_leadership(Some(other), MINUTE).await.unwrap(), other);
     let _: SnapshotId = node.snapshot(MINUTE).await.unwrap();
-    let gone = node.leader().unwrap();
-    let gone = [1, 2, 3].into_iter().filter_map(NodeId::new).find(|id| *id != gone).unwrap();
+    let gone = [1, 2, 3].into_iter().filter_map(NodeId::new).find(|id| *id != other).unwrap();
     cluster.node(other).remove_member(gone, MINUTE).await.unwrap();
     let new = NodeId::new(4).unwrap();
     let nowhere = "127.0.0.1:1";

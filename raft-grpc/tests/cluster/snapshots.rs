@@ -27,7 +27,10 @@ pub(crate) fn count(cluster: &Cluster, at: usize, times: u64) {
             let handle = cluster.handle(at);
             tasks.spawn(async move {
                 for _ in (client..times).step_by(100) {
-                    handle.propose(number_command(1)).await.expect("nothing is broken");
+                    // On a busy machine the leader may change.
+                    while let Err(why) = handle.propose(number_command(1)).await {
+                        assert_eq!(why, raft_grpc::NotApplied::Superseded.into());
+                    }
                 }
             });
         }

@@ -139,8 +139,12 @@ impl Three {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_state_on_disk_is_copied_only_for_another_node() {
     let mut three = Three::start(config).await;
-    for _ in 0..5 {
-        add_100(&three.leader).await;
+    // A follower that lags at a snapshot would need a copy too.
+    for _ in 0..500 {
+        let applied = three.leader.propose(Bytes::from(vec![1; 1024])).await.unwrap();
+        for node in three.cluster.nodes() {
+            node.read_within(Consistency::AtLeast(applied.position.index), MINUTE).await.unwrap();
+        }
     }
     three.leader.snapshot(MINUTE).await.unwrap();
     let is_compacted = |status: &NodeStatus| status.raft.base.index > LogIndex(100);

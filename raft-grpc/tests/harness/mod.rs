@@ -184,6 +184,8 @@ impl Cluster {
             let mut config = NodeConfig::new("test", id(number), data_dir, address, peers.clone());
             // Each node fills its first segments with zeros, which takes longer than most tests.
             config.segment_bytes = 2 << 20;
+            // Some requests wait for the founders' patience or a keepalive, most of the default.
+            config.request_timeout = PATIENCE / 2;
             config
         });
         let configs = configs.collect();
@@ -268,7 +270,7 @@ impl Cluster {
         })
     }
 
-    /// Waits until the log of every running node names the cluster, a moment after the first
+    /// Waits until the log of every running node has the cluster's id, a moment after the first
     /// election. Before that, nodes cannot tell it from another one of the same name.
     pub fn until_named(&self) {
         let is_named = |number| {
@@ -276,7 +278,7 @@ impl Cluster {
             status.membership.cluster().is_some()
                 && status.commit.min(status.durable) >= status.membership_index
         };
-        wait_for("the cluster's name", || self.running().into_iter().all(is_named).then_some(()));
+        wait_for("the cluster's id", || self.running().into_iter().all(is_named).then_some(()));
     }
 
     /// A running node that does not lead.

@@ -167,7 +167,10 @@ fn a_second_process_on_a_copy_of_a_directory_is_kept_out() {
         std::fs::copy(file.path(), copy.join(file.file_name())).expect("it is copied");
     }
     cluster.start(follower);
-    catches_up(&cluster, follower);
+    wait_for("the original to be connected", || {
+        let links = cluster.handle(follower).status().peers;
+        (links.iter().filter(|link| link.connected).count() == 2).then_some(())
+    });
     (config.data_dir, config.listen) = (copy, crate::harness::address());
     cluster.add(config);
     cluster.start(4);
@@ -176,10 +179,11 @@ fn a_second_process_on_a_copy_of_a_directory_is_kept_out() {
         (crate::harness::logs::lines_with(&["refused", &refused]) > 0).then_some(())
     });
     count(&cluster, follower, 10);
-    let behind = cluster.handle(4).status().raft;
-    assert!(
-        behind.commit < cluster.handle(follower).status().raft.commit && behind.leader.is_none()
-    );
+    let status = |number| cluster.handle(number).status().raft;
+    wait_for("the original to be ahead", || {
+        (status(4).commit < status(follower).commit).then_some(())
+    });
+    assert_eq!(status(4).leader, None);
 }
 
 /// A program uses a follower from a short-lived runtime, such as that of a thread or a command-line

@@ -27,6 +27,10 @@ fn a_follower_whose_old_directory_was_put_back_is_reported_and_filled_up() {
         cluster.propose(leader, 1).expect("nothing is broken");
     }
     cluster.agreed_state();
+    wait_for("the follower's acknowledgement", || {
+        let peers = cluster.handle(leader).status().raft.peers;
+        peers.iter().all(|peer| peer.match_index.0 > 20).then_some(())
+    });
     cluster.kill(follower);
     std::fs::remove_dir_all(&dir).expect("it is there");
     std::fs::rename(&old, &dir).expect("it is free");
