@@ -58,22 +58,24 @@ pub(super) async fn answer<B>(
         return problem.response();
     }
     let line = words.replace('/', " ");
-    match timeout(PATIENCE, tell(socket, line.trim())).await {
-        Ok(Ok(answer)) => json(answer),
-        Err(_) if !words.is_empty() => {
-            let detail = "the launcher is slow, and may still carry out the order";
-            Problem::new(Code::DeadlinePassed, detail)
-                .with_outcome(Outcome::Unknown)
-                .without_key()
-                .response()
-        }
-        Ok(Err(_)) | Err(_) => unknown("the launcher does not answer any more").response(),
+    let Ok(stream) = UnixStream::connect(socket).await else {
+        return unknown("the launcher does not answer any more").response();
+    };
+    if let Ok(Ok(answer)) = timeout(PATIENCE, tell(stream, line.trim())).await {
+        return json(answer);
     }
+    if words.is_empty() {
+        return Problem::new(Code::DeadlinePassed, "the launcher did not answer").response();
+    }
+    let detail = "the launcher did not answer, but the order may take effect";
+    Problem::new(Code::DeadlinePassed, detail)
+        .with_outcome(Outcome::Unknown)
+        .without_key()
+        .response()
 }
 
 /// Sends one line and reads one document.
-async fn tell(socket: &Path, line: &str) -> io::Result<Bytes> {
-    let mut stream = UnixStream::connect(socket).await?;
+async fn tell(mut stream: UnixStream, line: &str) -> io::Result<Bytes> {
     stream.write_all(format!("{line}\n").as_bytes()).await?;
     let mut answer = Vec::new();
     stream.take(ANSWER_BYTES_MAX).read_to_end(&mut answer).await?;

@@ -47,9 +47,14 @@ async fn an_order_that_is_not_answered_in_time_may_be_carried_out() {
     let (front, dir) = launched().await;
     let socket = dir.path().join("socket");
     std::fs::remove_file(&socket).unwrap();
-    let _silent = UnixListener::bind(socket).unwrap();
+    let silent = UnixListener::bind(socket).unwrap();
     let reply = front.post("/lb/launcher/kill/2", "").await;
     reply.assert_problem(504, "deadline_passed", "unknown", "never");
+    // Now it closes each connection without an answer.
+    tokio::spawn(async move { while silent.accept().await.is_ok() {} });
+    let reply = front.post("/lb/launcher/kill/2", "").await;
+    reply.assert_problem(504, "deadline_passed", "unknown", "never");
+    front.get("/lb/launcher").await.assert_problem(504, "deadline_passed", "not_applied", "safe");
 }
 
 /// A browser sends such headers for a page of another site, even if that site's name resolves to
