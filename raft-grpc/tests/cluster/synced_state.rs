@@ -97,6 +97,8 @@ async fn add_100(node: &RaftHandle<Sum>) {
 
 fn config(config: &mut NodeConfig) {
     (config.snapshot_after_bytes, config.trailing_bytes_max) = (32 << 10, 1 << 10);
+    // The tests expect one leader. Filling large segments with zeros can stall a busy machine.
+    (config.segment_bytes, config.election_timeout) = (2 << 20, Duration::from_secs(1));
 }
 
 /// Three nodes, with the states on their disks: the leader, and the number of a follower.
@@ -110,6 +112,7 @@ struct Three {
 
 impl Three {
     async fn start(configure: impl FnMut(&mut NodeConfig)) -> Self {
+        crate::harness::logs::capture();
         let directory = tempfile::tempdir().expect("there is room");
         let sums: Vec<Sum> = (0..3).map(|_| Sum::default()).collect();
         let machine = |id: NodeId| sums[id.get() as usize - 1].clone();
