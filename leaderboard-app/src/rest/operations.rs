@@ -245,7 +245,8 @@ fn problem_of(error: &OrderError) -> Problem {
         E::Change(_) | E::Leaving(_) | E::OlderMember { .. } | E::Transfer(T::InFlight { .. }) => {
             Problem::try_again(Code::ChangeInProgress, detail)
         }
-        E::Transfer(_) | E::DidNotTakeOver(_) => Problem::try_again(Code::NoSuccessor, detail),
+        E::DidNotTakeOver(_) => Problem::order_unknown(Code::NoSuccessor, detail),
+        E::Transfer(_) => Problem::try_again(Code::NoSuccessor, detail),
         E::NoSnapshot(_) => Problem::try_again(Code::NoSnapshot, detail),
         E::NotLeader { .. } => Problem::try_again(Code::NoLeader, detail),
         // The leader runs another version of this program.

@@ -56,7 +56,8 @@ pub enum OrderError {
     /// The node is the only voter, so nobody could vote after its removal.
     #[error("{0} is the only voter and cannot be removed")]
     LastVoter(NodeId),
-    /// The node did not take over, so the old leader continues, or was elected again.
+    /// The node did not take over in time, so the old leader continues, or was elected again. A node
+    /// that was only slow may still start the election that it was asked for.
     #[error("{0} did not take over; check that it is running and has caught up")]
     DidNotTakeOver(NodeId),
     /// The change was started, but another leader's log replaced it: it has no effect.
@@ -158,7 +159,7 @@ impl OrderError {
     /// effect.
     #[must_use]
     pub fn may_have_effect(&self) -> bool {
-        matches!(self, Self::Unknown | Self::Timeout)
+        matches!(self, Self::Unknown | Self::Timeout | Self::DidNotTakeOver(_))
     }
 
     /// Whether a retry may succeed soon.

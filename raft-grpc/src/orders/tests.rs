@@ -132,6 +132,7 @@ fn a_transfer_ends_with_the_next_leader_even_if_that_is_the_old_one() {
         leader: leader.map(id),
     };
     let failed = Err(OrderError::DidNotTakeOver(id(2)));
+    assert!(failed.as_ref().is_err_and(OrderError::may_have_effect), "it may campaign late");
     let mut transfer = PendingTransfer::default();
     for (next, end) in [(2, Ok(id(2))), (3, Ok(id(3))), (1, failed)] {
         let (answer, mut answered) = oneshot::channel();
