@@ -143,14 +143,14 @@ impl Three {
 async fn a_state_on_disk_is_copied_only_for_another_node() {
     let mut three = Three::start(config).await;
     // A follower that lags at a snapshot would need a copy too.
-    for _ in 0..500 {
-        let applied = three.leader.propose(Bytes::from(vec![1; 1024])).await.unwrap();
+    for _ in 0..50 {
+        let applied = three.leader.propose(Bytes::from(vec![10; 10 << 10])).await.unwrap();
         for node in three.cluster.nodes() {
             node.read_within(Consistency::AtLeast(applied.position.index), MINUTE).await.unwrap();
         }
     }
     three.leader.snapshot(MINUTE).await.unwrap();
-    let is_compacted = |status: &NodeStatus| status.raft.base.index > LogIndex(100);
+    let is_compacted = |status: &NodeStatus| status.raft.base.index > LogIndex(40);
     assert!(three.leader.watch_status().wait_for(is_compacted).await.is_ok());
     assert_eq!(three.copies(), 0);
 
