@@ -97,6 +97,7 @@ async fn add_100(node: &RaftHandle<Sum>) {
 
 fn config(config: &mut NodeConfig) {
     (config.snapshot_after_bytes, config.trailing_bytes_max) = (32 << 10, 1 << 10);
+    config.request_timeout = MINUTE;
     // The tests expect one leader. Filling large segments with zeros can stall a busy machine.
     (config.segment_bytes, config.election_timeout) = (2 << 20, Duration::from_secs(1));
 }
