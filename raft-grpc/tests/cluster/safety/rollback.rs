@@ -1,6 +1,7 @@
 //! A follower returns with fewer entries than it has acknowledged, and its disk shows no damage.
 
 use std::path::Path;
+use std::time::Duration;
 
 use crate::harness::{Cluster, id, logs, wait_for};
 
@@ -14,7 +15,12 @@ fn copy(from: &Path, to: &Path) {
 
 #[test]
 fn a_follower_whose_old_directory_was_put_back_is_reported_and_filled_up() {
-    let mut cluster = Cluster::started(3);
+    let mut cluster = Cluster::new(3);
+    for number in 1..=3 {
+        // Only the first leader knows what was acknowledged: a stall of the machine must not end it.
+        cluster.configs[number - 1].election_timeout = Duration::from_secs(2);
+        cluster.start(number);
+    }
     let (leader, follower) = (cluster.leader(), cluster.follower());
     cluster.propose(leader, 1).expect("nothing is broken");
     cluster.agreed_state();
