@@ -107,9 +107,9 @@ fn enough(page: &[&str], printed: &str) -> Option<String> {
 async fn start(keep: &Path) -> Result<(Cluster, Ports)> {
     let address = |port| SocketAddr::from((Ipv4Addr::LOCALHOST, port));
     let are_free = |ten: u16| (0..10).all(|one| TcpListener::bind(address(ten + one)).is_ok());
-    // Use ports below those that the system assigns.
-    let first = u16::try_from(std::process::id() % 700)?;
-    let mut tens = (first..first + 700).map(|at| 2000 + at % 700 * 10).filter(|&ten| are_free(ten));
+    // Below the ports that the system assigns, and those of the pages, which would be replaced twice.
+    let first = u16::try_from(std::process::id() % 500)?;
+    let mut tens = (first..first + 500).map(|at| 2000 + at % 500 * 10).filter(|&ten| are_free(ten));
     while let (Some(http), Some(raft)) = (tens.next(), tens.next()) {
         let nodes = |ten: u16| [ten + 1, ten + 2, ten + 3].map(address);
         let balancer = address(http);
