@@ -182,6 +182,7 @@ impl Log {
     }
 
     /// Appends the entry that follows on the last one.
+    #[inline]
     pub(crate) fn append(&mut self, entry: Entry) {
         debug_assert_eq!(entry.index, self.last.index.next());
         debug_assert!(entry.term >= self.last.term);
@@ -191,6 +192,7 @@ impl Log {
     }
 
     /// Appends the entries that follow on the last one.
+    #[inline]
     pub(crate) fn append_run(&mut self, entries: Entries) {
         self.seal();
         let Some(last) = entries.last() else { return };
@@ -203,9 +205,14 @@ impl Log {
 
     /// Turns the entries that were appended one by one into a shared run.
     pub(crate) fn seal(&mut self) {
-        if self.open.is_empty() {
-            return;
+        if !self.open.is_empty() {
+            self.seal_open();
         }
+    }
+
+    /// Not inlined, so that the check in `seal` is.
+    #[inline(never)]
+    fn seal_open(&mut self) {
         let entries = self.open.drain(..).collect();
         let end = self.end() + core::mem::take(&mut self.open_bytes);
         self.runs.push_back(Run::new(entries, end));
@@ -320,10 +327,15 @@ impl Log {
 
     /// The entries from `from` to `to`, as many as fit into `bytes_max`, but at least one if there
     /// is one. They come as one run, copied only if the log has them in several.
+    #[inline]
     pub(crate) fn share(&self, from: LogIndex, to: LogIndex, bytes_max: u64) -> Entries {
-        if let Some(run) = self.last_run(from, to, bytes_max) {
-            return run.clone();
+        match self.last_run(from, to, bytes_max) {
+            Some(run) => run.clone(),
+            None => self.join_pieces(from, to, bytes_max),
         }
+    }
+
+    fn join_pieces(&self, from: LogIndex, to: LogIndex, bytes_max: u64) -> Entries {
         let mut pieces = self.pieces(from, to, bytes_max);
         let Some(first) = pieces.next() else { return Entries::default() };
         match pieces.next() {
@@ -379,6 +391,11 @@ impl Log {
             next = LogIndex(next.0 + count as u64);
             (count > 0).then(|| run.entries.slice(start..start + count))
         })
+    }
+
+    /// Bytes of all entries.
+    pub(crate) fn bytes(&self) -> u64 {
+        self.end() + self.open_bytes - self.base_end
     }
 
     /// Bytes of the entries after `from` up to `to`.

@@ -276,8 +276,8 @@ impl Node {
         self.acknowledge_leader();
         self.poll_snapshots(output);
         // The caller has not taken the last write yet, and must not lose it: the next one waits.
-        if output.write.is_none() {
-            output.write = self.take_write();
+        if output.write.is_none() && self.has_unwritten() {
+            output.write = Some(self.take_write());
         }
         self.outbox.release(self.hard_state, &mut output.messages);
         if self.snapshots.hand_out_restore(self.log.durable(), output) {

@@ -4,6 +4,7 @@
 //! number, so it cannot be forged, used twice or carried over a restart. The node holds back
 //! everything that a write promises to others until it has the receipt.
 
+use alloc::boxed::Box;
 use alloc::vec::Vec;
 
 use crate::entries::Entries;
@@ -44,7 +45,8 @@ pub struct Write {
     pub(crate) ticket: Ticket,
     pub(crate) group: GroupId,
     pub(crate) hard_state: Option<HardState>,
-    pub(crate) snapshot: Option<Snapshot>,
+    /// Boxed, because it is rare, and every write is moved several times.
+    pub(crate) snapshot: Option<Box<Snapshot>>,
     pub(crate) truncate_from: Option<LogIndex>,
     pub(crate) entries: Entries,
 }
@@ -90,7 +92,7 @@ impl Write {
     ) -> Self {
         let mut write = Self::detached(hard_state, None, entries);
         write.ticket.mark.index = write.ticket.mark.index.max(snapshot.index());
-        write.snapshot = Some(snapshot);
+        write.snapshot = Some(Box::new(snapshot));
         write
     }
 
@@ -112,7 +114,7 @@ impl Write {
     /// start.
     #[must_use]
     pub fn snapshot(&self) -> Option<&Snapshot> {
-        self.snapshot.as_ref()
+        self.snapshot.as_deref()
     }
 
     /// The first index to remove, with all entries after it, before `entries` are appended.

@@ -6,6 +6,7 @@
 //! candidate's own vote counts when its receipt comes in. So the caller may send every message at
 //! once, and the leader's own AppendEntries leave in parallel with its disk write (thesis §10.2.1).
 
+use alloc::boxed::Box;
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 use core::hash::{Hash, Hasher};
@@ -151,14 +152,18 @@ impl Outbox {
 }
 
 impl Node {
+    /// Whether there are changes that no write has handed out yet.
+    pub(super) fn has_unwritten(&self) -> bool {
+        self.log.has_unwritten()
+            || self.hard_state != self.outbox.written
+            || self.snapshots.unwritten.is_some()
+    }
+
     /// Takes all changes that no write has handed out yet, as one write: the vote, the snapshot,
     /// the truncation, the entries.
-    pub(super) fn take_write(&mut self) -> Option<Write> {
+    pub(super) fn take_write(&mut self) -> Write {
         let hard_state = (self.hard_state != self.outbox.written).then_some(self.hard_state);
-        let snapshot = self.snapshots.unwritten.take();
-        if hard_state.is_none() && snapshot.is_none() && !self.log.has_unwritten() {
-            return None;
-        }
+        let snapshot = self.snapshots.unwritten.take().map(Box::new);
         let (truncate_from, entries) = self.log.take_unwritten();
         let mark = LogMark { term: self.hard_state.term, index: self.log.last().index };
         let outbox = &mut self.outbox;
@@ -174,7 +179,7 @@ impl Node {
         });
         let ticket = Ticket { life: Some(outbox.life), number: outbox.last_number, mark };
         let group = self.config.group;
-        Some(Write { ticket, group, hard_state, snapshot, truncate_from, entries })
+        Write { ticket, group, hard_state, snapshot, truncate_from, entries }
     }
 
     /// Handles the receipt of a durable write.
