@@ -49,8 +49,8 @@ const HOPELESS_ROUNDS_MAX: u32 = 2;
 const PAUSE_MIN: Duration = Duration::from_millis(25);
 const PAUSE_MAX: Duration = Duration::from_millis(200);
 
-/// The balancer starts no try with less time left than this.
-const TRY_MIN: Duration = Duration::from_millis(10);
+/// The balancer starts no retry with less time left than this.
+const RETRY_MIN: Duration = Duration::from_millis(10);
 
 /// A request with a longer body uses a separate connection, so that it does not hold up others.
 const SHARED_BODY_BYTES_MAX: usize = 16 << 10;
@@ -131,7 +131,7 @@ impl Forwarder {
                 continue;
             };
             let left = request.time_left();
-            if left < TRY_MIN {
+            if left < RETRY_MIN && tries.count > 0 {
                 tries.deadline_passed = true;
                 return tries.last_word();
             }
@@ -340,7 +340,8 @@ impl Tries {
             true => "; not retried, because too many requests have failed recently",
             false => "",
         };
-        let detail = format!("no node has answered in {} tries: {error}{more}", self.count);
+        let tries = if self.count == 1 { "try" } else { "tries" };
+        let detail = format!("no node has answered in {} {tries}: {error}{more}", self.count);
         let code = match self.deadline_passed {
             true => Code::DeadlinePassed,
             false => Code::NoNodeReachable,

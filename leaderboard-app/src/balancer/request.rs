@@ -256,9 +256,8 @@ pub(super) fn remove_hop_by_hop(headers: &mut HeaderMap) {
     let names: Vec<HeaderName> = headers
         .get_all(CONNECTION)
         .iter()
-        .filter_map(|value| value.to_str().ok())
-        .flat_map(|value| value.split(','))
-        .filter_map(|name| name.trim().parse().ok())
+        .flat_map(|value| value.as_bytes().split(|byte| *byte == b','))
+        .filter_map(|name| HeaderName::from_bytes(name.trim_ascii()).ok())
         .chain(headers.keys().filter(|name| is_hop_by_hop(name)).cloned())
         .collect();
     for name in names {
@@ -338,7 +337,7 @@ mod tests {
         let mut headers = HeaderMap::new();
         for (name, value) in [
             ("connection", "close, X-Private"),
-            ("connection", "x-other"),
+            ("connection", "é, x-other"),
             ("x-private", "1"),
             ("x-other", "1"),
             ("keep-alive", "timeout=5"),

@@ -31,6 +31,7 @@ both_ways![
     a_request_does_not_stay_with_a_node_that_fell_silent,
     a_node_that_stops_may_finish_what_it_has,
     the_request_timeout_bounds_all_tries_together,
+    the_shortest_request_timeout_gets_one_try,
     a_malformed_request_timeout_is_left_to_the_node,
     an_answer_that_breaks_off_is_not_passed_off_as_whole,
     what_operators_do_is_never_sent_again_once_a_node_may_have_done_it,
@@ -317,6 +318,14 @@ async fn the_request_timeout_bounds_all_tries_together(way: Way) {
     }
     let status = front.get("/lb/status").await.json();
     assert_eq!(status["nodes"][0]["healthy"], true, "a client in a hurry proves nothing");
+}
+
+async fn the_shortest_request_timeout_gets_one_try(way: Way) {
+    let nodes = [Node::start(|_| Act::Hang).await, Node::start(|_| Act::Hang).await];
+    let front = way.before(&nodes.each_ref()).await;
+    let reply = front.request("POST", "/add_vote", &[("Request-Timeout", "1ms")], "").await;
+    reply.assert_problem(504, "deadline_passed", "unknown", "same_key_only");
+    assert!(reply.text().contains("in 1 try:"), "{}", reply.text());
 }
 
 async fn a_malformed_request_timeout_is_left_to_the_node(way: Way) {
