@@ -315,6 +315,7 @@ impl Replies {
         put_head(&mut bytes, *position, *replayed);
         match outcomes {
             Ok(outcomes) => {
+                bytes.reserve(size_of_val(&outcomes[..]));
                 bytes.put_u8(KIND_SEVERAL);
                 codec::put_varint(&mut bytes, outcomes.len() as u64);
                 for outcome in outcomes {

@@ -235,6 +235,9 @@ async fn meant(
     writing: &Writing,
     mut rows: Vec<Result<Sent, Unfit>>,
 ) -> Result<Vec<Result<Sent, Unfit>>, Problem> {
+    if rows.iter().flatten().all(|sent| names::look_alike(sent.player.as_str()).is_none()) {
+        return Ok(rows);
+    }
     let players = rows.iter().flatten().map(|sent| sent.player.clone()).collect();
     let mut players = names::for_scores(api, writing.deadline, players).await?.into_iter();
     for row in &mut rows {
