@@ -2,8 +2,6 @@
 //! each entry. The same rules check a write before it goes to disk and a record that recovery
 //! reads.
 
-use std::collections::VecDeque;
-
 use raft_core::{
     Entry, GroupId, HardState, LogBase, LogIndex, LogPosition, Membership, Payload, Term,
     Timestamp, Write,
@@ -12,32 +10,36 @@ use raft_core::{
 use crate::format::batch::Outcome;
 use crate::format::header::{Repairs, SegmentHeader};
 use crate::format::record::Record;
+use steps::Steps;
 
-/// The log without its payloads.
+mod steps;
+
+/// The log without its payloads. It may have millions of entries, so it stores only changes: the
+/// entries of one proposal share their term and their timestamp.
 ///
-/// Invariants: `positions[n]` belongs to the entry at `base.position.index + 1 + n`; terms never
-/// decrease; `memberships` is sorted by index, and all are after the base and inside the log.
+/// Invariants: all steps are after the base, and none is after `last`; terms never decrease.
 #[derive(Clone, Debug)]
 pub(crate) struct LogState {
     group: Option<GroupId>,
     hard_state: HardState,
     base: LogBase,
-    positions: VecDeque<(Term, Timestamp)>,
-    memberships: VecDeque<(LogIndex, Membership)>,
+    last: LogPosition,
+    terms: Steps<Term>,
+    timestamps: Steps<Timestamp>,
+    memberships: Steps<Membership>,
     repairs: Repairs,
 }
 
 impl LogState {
     /// The state at the start of a segment.
     pub(crate) fn at_start_of(header: &SegmentHeader) -> Self {
-        Self {
-            group: None,
-            hard_state: header.hard_state,
-            base: header.base.clone(),
-            positions: VecDeque::new(),
-            memberships: VecDeque::new(),
-            repairs: header.repairs,
-        }
+        Self::new(header.hard_state, header.base.clone(), header.repairs)
+    }
+
+    fn new(hard_state: HardState, base: LogBase, repairs: Repairs) -> Self {
+        let (terms, timestamps, memberships) = (Steps::new(), Steps::new(), Steps::new());
+        let last = base.position;
+        Self { group: None, hard_state, base, last, terms, timestamps, memberships, repairs }
     }
 
     pub(crate) fn hard_state(&self) -> HardState {
@@ -67,26 +69,16 @@ impl LogState {
         self.group.unwrap_or(configured)
     }
 
-    fn last_index(&self) -> LogIndex {
-        LogIndex(self.base.position.index.0 + self.positions.len() as u64)
-    }
-
     /// The position of the last entry, or of the base.
     pub(crate) fn last(&self) -> LogPosition {
-        match self.positions.back() {
-            Some(&(term, _)) => LogPosition::new(term, self.last_index()),
-            None => self.base.position,
-        }
+        self.last
     }
 
     /// The position of the entry at `index`, or of the base, if the log still has it.
     pub(crate) fn position_at(&self, index: LogIndex) -> Option<LogPosition> {
-        let LogPosition { term, index: base } = self.base.position;
-        let Some(above) = index.0.checked_sub(base.0)?.checked_sub(1) else {
-            return Some(LogPosition::new(term, base));
-        };
-        let (term, _) = self.positions.get(usize::try_from(above).ok()?)?;
-        Some(LogPosition::new(*term, index))
+        let term = self.terms.as_of(index).map_or(self.base.position.term, |(_, term)| *term);
+        let has_it = (self.base.position.index..=self.last.index).contains(&index);
+        has_it.then_some(LogPosition::new(term, index))
     }
 
     /// The base of a segment that continues this log.
@@ -96,17 +88,14 @@ impl LogState {
 
     /// The base of the entries after this position, which is in the log.
     fn base_at(&self, position: LogPosition) -> LogBase {
-        let known = self.memberships.partition_point(|(index, _)| *index <= position.index);
-        let (membership_index, membership) = match known.checked_sub(1) {
-            Some(latest) => (self.memberships[latest].0, &self.memberships[latest].1),
+        let (membership_index, membership) = match self.memberships.as_of(position.index) {
+            Some((index, membership)) => (*index, membership),
             None => (self.base.membership_index, &self.base.membership),
         };
-        let above = position.index.0 - self.base.position.index.0;
-        // At most the length, so it fits.
-        let entry = above.checked_sub(1).map(|slot| self.positions[slot as usize]);
+        let timestamp = self.timestamps.as_of(position.index);
         LogBase {
             position,
-            timestamp: entry.map_or(self.base.timestamp, |(_, at)| at),
+            timestamp: timestamp.map_or(self.base.timestamp, |(_, at)| *at),
             membership: membership.clone(),
             membership_index,
         }
@@ -172,9 +161,8 @@ impl LogState {
     /// The segment with this record may be the first, and its base may be the last of those
     /// entries.
     fn reset(&mut self, base: &LogBase) {
-        self.base = base.clone();
-        self.positions.clear();
-        self.memberships.clear();
+        *self =
+            Self { group: self.group, ..Self::new(self.hard_state, base.clone(), self.repairs) };
     }
 
     /// Drops the entries up to a base; does nothing if they are already gone.
@@ -188,13 +176,10 @@ impl LogState {
         if !self.can_compact(base)? {
             return Ok(());
         }
-        let own = self.base_at(base.position);
-        let dropped = base.position.index.0 - self.base.position.index.0;
-        // At most the length, so it fits.
-        self.positions.drain(..dropped as usize);
-        let kept = self.memberships.partition_point(|(index, _)| *index <= base.position.index);
-        self.memberships.drain(..kept);
-        self.base = own;
+        self.base = self.base_at(base.position);
+        self.terms.keep_after(base.position.index);
+        self.timestamps.keep_after(base.position.index);
+        self.memberships.keep_after(base.position.index);
         Ok(())
     }
 
@@ -247,15 +232,15 @@ impl LogState {
     }
 
     fn truncate(&mut self, from: LogIndex) -> Result<(), String> {
-        let base = self.base.position.index;
-        if from <= base || from > self.last_index().next() {
-            let last = self.last_index();
+        let before = from.0.checked_sub(1).and_then(|index| self.position_at(LogIndex(index)));
+        let Some(last) = before else {
+            let (base, last) = (self.base.position.index, self.last.index);
             return Err(format!("a truncation from {from} of a log of {base} to {last}"));
-        }
-        // At most the length, so it fits.
-        self.positions.truncate((from.0 - base.0 - 1) as usize);
-        let kept = self.memberships.partition_point(|(index, _)| *index < from);
-        self.memberships.truncate(kept);
+        };
+        self.last = last;
+        self.terms.keep_through(last.index);
+        self.timestamps.keep_through(last.index);
+        self.memberships.keep_through(last.index);
         Ok(())
     }
 
@@ -265,9 +250,11 @@ impl LogState {
         if last.index.0.checked_add(1) != Some(entry.index.0) || entry.term < last.term {
             return Err(format!("the entry {} behind {last}", entry.position()));
         }
-        self.positions.push_back((entry.term, entry.timestamp));
+        self.last = entry.position();
+        self.terms.push_if_new(entry.index, entry.term);
+        self.timestamps.push_if_new(entry.index, entry.timestamp);
         if let Payload::Membership(membership) = &entry.payload {
-            self.memberships.push_back((entry.index, membership.clone()));
+            self.memberships.push(entry.index, membership.clone());
         }
         Ok(())
     }
@@ -281,14 +268,7 @@ mod tests {
 
     fn empty() -> LogState {
         let members = Membership::new(NodeId::new(1)).unwrap();
-        LogState {
-            group: None,
-            hard_state: HardState::default(),
-            base: LogBase::initial(members),
-            positions: VecDeque::new(),
-            memberships: VecDeque::new(),
-            repairs: Repairs::default(),
-        }
+        LogState::new(HardState::default(), LogBase::initial(members), Repairs::default())
     }
 
     fn entry(term: u64, index: u64, payload: Payload) -> Entry {
@@ -377,6 +357,35 @@ mod tests {
         state.apply_write(&Write::detached(None, Some(LogIndex(2)), Vec::new())).unwrap();
         assert_eq!(state.end().membership, empty().base.membership);
         assert_eq!(state.last(), LogPosition::new(Term(1), LogIndex(1)));
+    }
+
+    proptest::proptest! {
+        /// Appends, truncates and compacts, with terms and timestamps that often repeat.
+        #[test]
+        fn agrees_with_a_list_of_all_entries(
+            steps in proptest::collection::vec((0..6, 0..4_u64, 0..3_u64), 1..60),
+        ) {
+            let mut state = empty();
+            let mut twin = vec![(LogPosition::ZERO, Timestamp(0))];
+            for (kind, number, time) in steps {
+                let (last, _) = twin[twin.len() - 1];
+                let at = usize::try_from(number).unwrap() % twin.len();
+                if kind == 0 {
+                    state.truncate(twin[at].0.index.next()).unwrap();
+                    twin.truncate(at + 1);
+                } else if kind == 1 {
+                    state.compact(&state.base_at(twin[at].0)).unwrap();
+                    twin.drain(..at);
+                } else {
+                    let next = entry(last.term.0 + number / 3, last.index.0 + 1, Payload::Noop);
+                    state.append(&Entry { timestamp: Timestamp(time), ..next.clone() }).unwrap();
+                    twin.push((next.position(), Timestamp(time)));
+                }
+                let positions = (0..70).filter_map(|index| state.position_at(LogIndex(index)));
+                let all: Vec<_> = positions.map(|at| (at, state.base_at(at).timestamp)).collect();
+                assert_eq!((&all, state.last()), (&twin, twin[twin.len() - 1].0));
+            }
+        }
     }
 
     #[test]

@@ -1,0 +1,48 @@
+//! A step function over the log: a value, such as the term, that is stored only where it changes.
+
+use std::collections::VecDeque;
+
+use raft_core::LogIndex;
+
+/// The entries at which a value changes, in order, each with the new value.
+#[derive(Clone, Debug)]
+pub(super) struct Steps<T>(VecDeque<(LogIndex, T)>);
+
+impl<T> Steps<T> {
+    pub(super) const fn new() -> Self {
+        Self(VecDeque::new())
+    }
+
+    /// The last change at or before `index`; `None` if the value is still that of the log's base.
+    pub(super) fn as_of(&self, index: LogIndex) -> Option<&(LogIndex, T)> {
+        self.0.get(self.count_through(index).checked_sub(1)?)
+    }
+
+    /// Adds a change, which comes after all others.
+    pub(super) fn push(&mut self, index: LogIndex, value: T) {
+        self.0.push_back((index, value));
+    }
+
+    /// Drops the changes after `index`.
+    pub(super) fn keep_through(&mut self, index: LogIndex) {
+        self.0.truncate(self.count_through(index));
+    }
+
+    /// Drops the changes up to and including `index`, the new base.
+    pub(super) fn keep_after(&mut self, index: LogIndex) {
+        self.0.drain(..self.count_through(index));
+    }
+
+    fn count_through(&self, index: LogIndex) -> usize {
+        self.0.partition_point(|(at, _)| *at <= index)
+    }
+}
+
+impl<T: PartialEq> Steps<T> {
+    /// Adds the value of the next entry, unless the last change has it already.
+    pub(super) fn push_if_new(&mut self, index: LogIndex, value: T) {
+        if self.0.back().is_none_or(|(_, last)| *last != value) {
+            self.push(index, value);
+        }
+    }
+}
