@@ -254,6 +254,7 @@ impl LogState {
         self.terms.push_if_new(entry.index, entry.term);
         self.timestamps.push_if_new(entry.index, entry.timestamp);
         if let Payload::Membership(membership) = &entry.payload {
+            // Also an equal one: its index is part of a base.
             self.memberships.push(entry.index, membership.clone());
         }
         Ok(())
@@ -363,11 +364,11 @@ mod tests {
         /// Appends, truncates and compacts, with terms and timestamps that often repeat.
         #[test]
         fn agrees_with_a_list_of_all_entries(
-            steps in proptest::collection::vec((0..6, 0..4_u64, 0..3_u64), 1..60),
+            operations in proptest::collection::vec((0..6, 0..4_u64, 0..3_u64), 1..60),
         ) {
             let mut state = empty();
             let mut twin = vec![(LogPosition::ZERO, Timestamp(0))];
-            for (kind, number, time) in steps {
+            for (kind, number, time) in operations {
                 let (last, _) = twin[twin.len() - 1];
                 let at = usize::try_from(number).unwrap() % twin.len();
                 if kind == 0 {
@@ -384,6 +385,10 @@ mod tests {
                 let positions = (0..70).filter_map(|index| state.position_at(LogIndex(index)));
                 let all: Vec<_> = positions.map(|at| (at, state.base_at(at).timestamp)).collect();
                 assert_eq!((&all, state.last()), (&twin, twin[twin.len() - 1].0));
+                // The first entry after the base may repeat its values.
+                let terms = twin.chunk_by(|a, b| a.0.term == b.0.term).count();
+                let timestamps = twin.chunk_by(|a, b| a.1 == b.1).count();
+                assert!(state.terms.len() <= terms && state.timestamps.len() <= timestamps);
             }
         }
     }

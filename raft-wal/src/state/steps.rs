@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use raft_core::LogIndex;
 
-/// The entries at which a value changes, in order, each with the new value.
+/// The entries that set a value, in order. Each value holds until the next one.
 #[derive(Clone, Debug)]
 pub(super) struct Steps<T>(VecDeque<(LogIndex, T)>);
 
@@ -31,6 +31,11 @@ impl<T> Steps<T> {
     /// Drops the changes up to and including `index`, the new base.
     pub(super) fn keep_after(&mut self, index: LogIndex) {
         self.0.drain(..self.count_through(index));
+    }
+
+    #[cfg(test)]
+    pub(super) fn len(&self) -> usize {
+        self.0.len()
     }
 
     fn count_through(&self, index: LogIndex) -> usize {

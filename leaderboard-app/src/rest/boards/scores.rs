@@ -236,7 +236,7 @@ async fn meant(
     mut rows: Vec<Result<Sent, Unfit>>,
 ) -> Result<Vec<Result<Sent, Unfit>>, Problem> {
     if rows.iter().flatten().all(|sent| names::look_alike(sent.player.as_str()).is_none()) {
-        return Ok(rows);
+        return Ok(rows); // As for most requests, without copying the names.
     }
     let players = rows.iter().flatten().map(|sent| sent.player.clone()).collect();
     let mut players = names::for_scores(api, writing.deadline, players).await?.into_iter();
