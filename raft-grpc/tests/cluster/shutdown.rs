@@ -97,12 +97,13 @@ impl StateMachine for Stubborn {
         Bytes::new()
     }
 
+    /// An overloaded node may accept enough commands for a snapshot.
     fn snapshot(&self) -> Capture {
-        unreachable!("nothing here is that long")
+        number_command(self.applied).into()
     }
 
     fn restore(&self, _: &mut dyn std::io::Read) -> Result<Self, RestoreError> {
-        unreachable!("nothing here has a snapshot")
+        unreachable!("no node here restarts or lags")
     }
 }
 
