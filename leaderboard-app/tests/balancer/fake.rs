@@ -2,8 +2,8 @@
 
 use std::future::Future;
 use std::io;
-use std::net::SocketAddr;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::net::{Ipv4Addr, SocketAddr};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -43,6 +43,17 @@ pub(crate) async fn within<T>(what: &str, future: impl Future<Output = T>) -> T 
         Ok(value) => value,
         Err(_) => panic!("waited too long: {what}"),
     }
+}
+
+/// Any port of a loopback address that no other test uses; on Linux all of 127/8 is this machine.
+/// Balancers and nodes go on calling a node that has stopped. On a shared address another test may
+/// get its port, and take those calls for its own.
+pub(crate) fn own_address() -> SocketAddr {
+    static COUNT: AtomicU32 = AtomicU32::new(0);
+    let number = COUNT.fetch_add(1, Ordering::Relaxed).wrapping_add(std::process::id() << 10);
+    let [_, a, b, c] = number.to_be_bytes();
+    let own = Ipv4Addr::new(127, a.clamp(1, 254), b, c);
+    (if cfg!(target_os = "linux") { own } else { Ipv4Addr::LOCALHOST }, 0).into()
 }
 
 /// A request as a fake node saw it.
@@ -142,7 +153,7 @@ pub(crate) enum Probes {
 
 impl Node {
     pub(crate) async fn start(behaviour: impl Fn(&Seen) -> Act + Send + Sync + 'static) -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let listener = TcpListener::bind(own_address()).await.unwrap();
         let desk = Arc::new(Desk {
             seen: Mutex::default(),
             behaviour: Mutex::new(Arc::new(behaviour)),

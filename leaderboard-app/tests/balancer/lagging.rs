@@ -11,7 +11,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 
-use crate::fake::{until, within};
+use crate::fake::{own_address, until, within};
 use crate::front::{Front, Reply};
 
 /// The network path to a node's Raft port. While it is closed, nothing passes, but the connections
@@ -24,7 +24,7 @@ pub(crate) struct Way {
 
 impl Way {
     pub(crate) async fn new() -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let listener = TcpListener::bind(own_address()).await.unwrap();
         let address = listener.local_addr().unwrap();
         let way = Self { address, to: watch::Sender::new(None), is_open: watch::Sender::new(true) };
         let (mut to, is_open) = (way.to.subscribe(), way.is_open.subscribe());
@@ -39,6 +39,11 @@ impl Way {
             }
         });
         way
+    }
+
+    /// Where the node listens. It publishes its HTTP port with the host of its way.
+    pub(crate) fn beside(&self) -> SocketAddr {
+        (self.address.ip(), 0).into()
     }
 }
 
@@ -65,14 +70,13 @@ pub(crate) struct Cluster {
 
 impl Cluster {
     pub(crate) async fn start() -> Self {
-        let local = SocketAddr::from(([127, 0, 0, 1], 0));
         let ids = [1, 2, 3].map(|id| NodeId::new(id).unwrap());
         let ways = vec![Way::new().await, Way::new().await, Way::new().await];
         let addresses = ways.iter().map(|way| way.address.to_string());
         let peers: BTreeMap<_, _> = ids.into_iter().zip(addresses).collect();
         let (mut nodes, mut directories) = (Vec::new(), Vec::new());
         for (id, way) in ids.into_iter().zip(&ways) {
-            let directory = tempfile::tempdir().unwrap();
+            let (local, directory) = (way.beside(), tempfile::tempdir().unwrap());
             let raft = NodeConfig::new("lagging", id, directory.path(), local, peers.clone());
             let node = Node::start(NodeSettings::new(raft, local)).await.unwrap();
             way.to.send_replace(Some(node.raft().local_addr()));
@@ -171,7 +175,11 @@ async fn a_browser_sees_no_score_fall_while_a_node_lags() {
     cluster.ways[lagging].is_open.send_replace(false);
 
     let (mut last, mut falls, mut last_without) = (0, 0, 0);
-    for round in 0..9 {
+    for round in 0..90 {
+        // On a busy machine the balancer may leave the lagging node out for a while.
+        if round >= 9 && falls > 0 {
+            break;
+        }
         // The browser votes in every third round, another client in the others.
         let reply = match round % 3 {
             0 => browser.request(&front, "POST", VOTE).await,

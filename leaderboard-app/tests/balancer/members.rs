@@ -1,7 +1,6 @@
 //! Real nodes that join and leave the cluster while a balancer runs.
 
 use std::collections::BTreeMap;
-use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
 use std::time::Duration;
 
@@ -20,7 +19,7 @@ const KEY: (&str, &str) = ("authorization", "Bearer play");
 
 /// A node that listens at `way` for the others. Node 1 founds the cluster, the others join it.
 async fn start(id: u64, way: &Way, first: &Way, directory: &Path) -> Node {
-    let (local, id) = (SocketAddr::from((Ipv4Addr::LOCALHOST, 0)), NodeId::new(id).unwrap());
+    let (local, id) = (way.beside(), NodeId::new(id).unwrap());
     let peers = BTreeMap::from([(NodeId::new(1).unwrap(), first.address.to_string())]);
     let mut raft = NodeConfig::new("growing", id, directory.join(id.to_string()), local, peers);
     raft.join = id.get() != 1;
