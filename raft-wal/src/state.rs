@@ -385,7 +385,7 @@ mod tests {
                 let positions = (0..70).filter_map(|index| state.position_at(LogIndex(index)));
                 let all: Vec<_> = positions.map(|at| (at, state.base_at(at).timestamp)).collect();
                 assert_eq!((&all, state.last()), (&twin, twin[twin.len() - 1].0));
-                // The first entry after the base may repeat its values.
+                // A step for each change, and one more if the first entry has the base's value.
                 let terms = twin.chunk_by(|a, b| a.0.term == b.0.term).count();
                 let timestamps = twin.chunk_by(|a, b| a.1 == b.1).count();
                 assert!(state.terms.len() <= terms && state.timestamps.len() <= timestamps);

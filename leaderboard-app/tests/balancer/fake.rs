@@ -45,7 +45,7 @@ pub(crate) async fn within<T>(what: &str, future: impl Future<Output = T>) -> T 
     }
 }
 
-/// Any port of a loopback address that no other test uses; on Linux all of 127/8 is this machine.
+/// Any port of a loopback address that no other test uses, on Linux; elsewhere of 127.0.0.1.
 /// Balancers and nodes go on calling a node that has stopped. On a shared address another test may
 /// get its port, and take those calls for its own.
 pub(crate) fn own_address() -> SocketAddr {

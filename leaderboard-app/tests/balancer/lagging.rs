@@ -41,7 +41,7 @@ impl Way {
         way
     }
 
-    /// Where the node listens. It publishes its HTTP port with the host of its way.
+    /// Any port of this way's host, for the node: it publishes its HTTP port with that host.
     pub(crate) fn beside(&self) -> SocketAddr {
         (self.address.ip(), 0).into()
     }
@@ -176,7 +176,7 @@ async fn a_browser_sees_no_score_fall_while_a_node_lags() {
 
     let (mut last, mut falls, mut last_without) = (0, 0, 0);
     for round in 0..90 {
-        // On a busy machine the balancer may leave the lagging node out for a while.
+        // On a busy machine nine rounds may show no fall without a cookie.
         if round >= 9 && falls > 0 {
             break;
         }
