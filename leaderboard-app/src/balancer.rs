@@ -140,6 +140,10 @@ pub struct Balancer {
     address: SocketAddr,
 }
 
+// Nothing changes a balancer through a reference, so a panic cannot leave one half changed.
+impl std::panic::UnwindSafe for Balancer {}
+impl std::panic::RefUnwindSafe for Balancer {}
+
 impl Balancer {
     /// Binds the listening port. Must run inside a tokio runtime.
     ///

@@ -53,7 +53,8 @@ pub(crate) struct Scope {
 ///
 /// Invariants: `index` has exactly the players of `places`, each at its place; every `seq` is
 /// unique and at most `self.seq`; `levels` has one key for each existing score if ranks are dense,
-/// and none otherwise; `records_digest` is that of places and metadata.
+/// and none otherwise; `records_digest` is that of places and metadata, and `own_digest` that of
+/// `scope` and `seq`.
 #[derive(Clone, Debug)]
 pub(crate) struct Standings {
     scope: Scope,
@@ -67,6 +68,7 @@ pub(crate) struct Standings {
     levels: OrderedIndex,
     metadata: ByNumber<Option<Arc<str>>>,
     records_digest: Digest,
+    own_digest: Digest,
     history: History,
 }
 
@@ -79,6 +81,7 @@ impl Standings {
     /// Creates a ranking without players that has had `seq` changes.
     fn after(scope: Scope, rules: &Rules, seq: u64) -> Self {
         Self {
+            own_digest: scope.digest_after(seq),
             scope,
             order: rules.order,
             ranking: rules.ranking,
@@ -92,16 +95,9 @@ impl Standings {
         }
     }
 
-    /// The digest of the records, and of the ranking itself: `b`, board, number of changes. For a
-    /// season: `s`, board, season, number of changes.
-    pub(crate) fn digest(&self) -> Digest {
-        let mut digest = self.records_digest;
-        let put = |bytes: &mut &mut [u8]| {
-            self.scope.put(bytes, b'b', b's');
-            bytes.put_u64_le(self.seq);
-        };
-        codec::small(put, |bytes| digest.add(bytes));
-        digest
+    /// The digest of the records, and of the ranking itself.
+    pub(crate) const fn digest(&self) -> Digest {
+        self.records_digest.and(self.own_digest)
     }
 
     /// The number of changes so far.
@@ -225,14 +221,19 @@ impl Standings {
             self.hash_record(Digest::remove, name, place);
             self.set_metadata(key.player, name, None);
         }
-        self.seq += (before.len() - capacity) as u64;
+        self.count_changes((before.len() - capacity) as u64);
         self.begin_at(by);
         discard(before);
     }
 
     fn changed(&mut self, change: Change) {
-        self.seq += 1;
+        self.count_changes(1);
         self.history.push(change);
+    }
+
+    fn count_changes(&mut self, changes: u64) {
+        self.seq += changes;
+        self.own_digest = self.scope.digest_after(self.seq);
     }
 
     /// Keeps the changes by the entry `next` and all later ones in `recent`, for
@@ -368,6 +369,18 @@ impl Standings {
 }
 
 impl Scope {
+    /// Hashes a ranking: `b`, board, number of changes. For a season: `s`, board, season, number of
+    /// changes.
+    fn digest_after(&self, changes: u64) -> Digest {
+        let mut digest = Digest::default();
+        let put = |bytes: &mut &mut [u8]| {
+            self.put(bytes, b'b', b's');
+            bytes.put_u64_le(changes);
+        };
+        codec::small(put, |bytes| digest.add(bytes));
+        digest
+    }
+
     fn put(&self, bytes: &mut impl BufMut, of_board: u8, of_season: u8) {
         bytes.put_u8(if self.season.is_some() { of_season } else { of_board });
         codec::put_short_text(bytes, self.board.as_str());
@@ -491,7 +504,7 @@ impl<'a> Scores<'a> {
 
     /// The digest of the ranking's records.
     #[must_use]
-    pub fn digest(self) -> Digest {
+    pub const fn digest(self) -> Digest {
         self.standings.digest()
     }
 
