@@ -2,14 +2,16 @@
 //! slow links.
 
 mod founding;
+mod hosts;
 mod links;
 mod replacement;
+mod restarts;
 mod rollback;
 mod wire;
 
-use raft_grpc::{OrderError, RaftHandle};
+use raft_grpc::{Consistency, NodeConfig, OrderError, RaftHandle};
 
-use crate::harness::{Cluster, Counter, PATIENCE, id, wait_for};
+use crate::harness::{Cluster, Counter, PATIENCE, address, id, logs, wait_for};
 use crate::snapshots::count;
 
 /// Sends an operator request to the leader, and repeats it if the leader changes.
@@ -56,4 +58,34 @@ fn catches_up(cluster: &Cluster, number: usize) {
         let most = cluster.running().into_iter().map(commit).max();
         (Some(commit(number)) == most).then_some(())
     });
+}
+
+/// The sum that a linearizable read returns.
+fn sum(cluster: &Cluster, at: usize) -> u64 {
+    let handle = cluster.handle(at);
+    cluster.block_on(async {
+        let read = handle.read_within(Consistency::Linearizable, PATIENCE).await;
+        read.expect("a majority runs").sum
+    })
+}
+
+/// Starts a new machine as node `number`, and makes it a voter. Returns its place in the cluster.
+fn join(cluster: &mut Cluster, number: usize) -> usize {
+    let (place, listen) = (cluster.configs.len() + 1, address());
+    let mut config = cluster.configs[0].clone();
+    config.peers.remove(&id(number));
+    (config.id, config.listen, config.join) = (id(number), listen, true);
+    config.data_dir = cluster.dir.path().join(format!("n{place}"));
+    cluster.add(config);
+    cluster.start(place);
+    let there = listen.to_string();
+    order(cluster, async |leader| leader.add_member(id(number), &there, PATIENCE).await);
+    order(cluster, async |leader| leader.promote(id(number), PATIENCE).await);
+    place
+}
+
+/// Whether the first node has logged that the second refuses it.
+fn was_refused(caller: &NodeConfig, by: &NodeConfig) -> bool {
+    let link = format!("no connection to {} at {}: refused: ", by.id, by.listen);
+    logs::lines_with(&[&link, &format!("node={}", caller.id)]) > 0
 }

@@ -1,18 +1,9 @@
 //! Founding clusters with different lists of peers, with outdated addresses, or beside another
 //! cluster.
 
-use super::{count, make_leader};
-use crate::harness::{Cluster, PATIENCE, address, id};
-use raft_grpc::{Consistency, Fatal};
-
-/// The sum that a linearizable read returns.
-fn sum(cluster: &Cluster, at: usize) -> u64 {
-    let handle = cluster.handle(at);
-    cluster.block_on(async {
-        let read = handle.read_within(Consistency::Linearizable, PATIENCE).await;
-        read.expect("a majority runs").sum
-    })
-}
+use super::{count, make_leader, sum};
+use crate::harness::{Cluster, address, id};
+use raft_grpc::Fatal;
 
 /// Two clusters of the same name, whose nodes all advertise their addresses.
 fn two_clusters() -> [Cluster; 2] {
