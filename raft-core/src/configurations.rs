@@ -7,7 +7,7 @@ use alloc::vec::Vec;
 use crate::config::Config;
 use crate::entry::{Entry, Payload};
 use crate::membership::Membership;
-use crate::types::{LogIndex, NodeId};
+use crate::types::{DirectoryId, LogIndex, NodeId};
 
 /// A stack of memberships by log index. Invariants: never empty, indexes rise.
 #[derive(Clone, Debug, Hash)]
@@ -52,6 +52,16 @@ impl Configurations {
     pub(crate) fn may_need_vote_of(&self, id: NodeId, committed: LogIndex) -> bool {
         let first = self.stack.partition_point(|(from, _)| *from <= committed).max(1) - 1;
         self.stack[first..].iter().any(|(_, membership)| membership.is_voter(id))
+    }
+
+    /// The newest name of the cluster, if it is committed: by `committed`, or because another
+    /// configuration follows, which a leader appends only after a commit of the one before.
+    pub(crate) fn cluster(&self, committed: LogIndex) -> Option<DirectoryId> {
+        let names =
+            |stack: &[(LogIndex, Membership)]| stack.iter().rev().find_map(|it| it.1.cluster());
+        let is_open = self.stack.len() > 1 && self.current_index() > committed;
+        let certain = &self.stack[..self.stack.len() - usize::from(is_open)];
+        names(&self.stack).filter(|&name| names(certain) == Some(name))
     }
 
     /// Whether the log means this node by its number. The newest configuration with that number
@@ -110,7 +120,6 @@ mod tests {
 
     #[test]
     fn the_newest_configuration_with_a_number_says_whose_it_is() {
-        use crate::types::DirectoryId;
         let [old, new] = [7, 8].map(DirectoryId::new);
         let node = |directory, joined| {
             let config = Config::new(NodeId::new(1).unwrap(), 1);

@@ -195,4 +195,8 @@ pub enum Ignored {
     /// A request to campaign (TimeoutNow) that this node cannot follow: it is not a voter, its disk
     /// hangs, or it has not loaded its state.
     CannotLead,
+    /// A message from another directory than that of the member with the sender's number.
+    OtherDirectory,
+    /// A message from another cluster.
+    OtherCluster,
 }

@@ -488,6 +488,7 @@ mod log;
 mod membership;
 mod message;
 mod node;
+mod origin;
 mod output;
 mod progress;
 mod random;
@@ -511,6 +512,7 @@ pub use input::Input;
 pub use membership::{Membership, MembershipError, SMALL_CLUSTER};
 pub use message::{AppendOutcome, Ballot, BallotKind, Envelope, Message, QuestionId, Round};
 pub use node::Node;
+pub use origin::Origin;
 pub use output::{
     ChangeOutcome, Consistency, Fate, Output, ProposalOutcome, Proposed, ReadId, ReadOutcome,
 };

@@ -7,6 +7,7 @@ mod change;
 mod commit;
 mod election;
 mod fingerprint;
+mod identity;
 mod invariants;
 mod loaded;
 mod outbox;
@@ -32,6 +33,7 @@ use crate::input::Input;
 use crate::log::Log;
 use crate::membership::Membership;
 use crate::message::{Message, QuestionId};
+use crate::origin::Origin;
 use crate::output::{
     ChangeOutcome, Consistency, Output, ProposalOutcome, Proposed, ReadId, ReadOutcome, hand_out,
 };
@@ -41,9 +43,12 @@ use crate::refusal::{ChangeRefusal, ProposeRefused, ReadRefused, TransferRefusal
 use crate::restored::{Restored, StartError};
 use crate::snapshot::{LogBase, Snapshot};
 use crate::status::{PeerPace, PeerStatus, RoleKind, Status};
-use crate::types::{Incarnation, Instant, LogIndex, LogPosition, NodeId, Term, Timestamp};
+use crate::types::{
+    DirectoryId, Incarnation, Instant, LogIndex, LogPosition, NodeId, Term, Timestamp,
+};
 use crate::write::HardState;
 use change::PendingChange;
+use identity::PeerDisk;
 use outbox::{Outbox, Sender};
 use role::Role;
 use snapshot::Snapshots;
@@ -82,9 +87,12 @@ pub struct Node {
     gave_way: bool,
     /// Until then this node refuses its vote, because it has heard from a leader (thesis §4.2.3).
     sticky_until: Instant,
-    /// This node's own incarnation, and the highest that it has heard of each other node.
+    /// This node's own incarnation, and the newest disk that it has heard of each other node.
     incarnation: Incarnation,
-    incarnations: Vec<(NodeId, Incarnation)>,
+    disks: Vec<PeerDisk>,
+    /// The directory of the candidate that has this node's vote, unless that is from an earlier life.
+    voted_directory: Option<DirectoryId>,
+    cluster: Option<DirectoryId>,
     /// The last entry that this node may have acknowledged and lost; the default if there is none.
     lost: LogPosition,
     /// Counts the questions of this life: campaigns, and requests for a read index.
@@ -122,7 +130,7 @@ impl Node {
         let leases = config.lease_clock_drift_ppm.is_some();
         let sticky_until = if leases { now.after(config.election_timeout) } else { now };
         let election_deadline = now.after(random.between_once_and_twice(config.election_timeout));
-        Ok(Self {
+        let mut node = Self {
             outbox: Outbox::new(config.seed, hard_state),
             config,
             random,
@@ -139,7 +147,9 @@ impl Node {
             gave_way: false,
             sticky_until,
             incarnation,
-            incarnations: Vec::new(),
+            disks: Vec::new(),
+            voted_directory: None,
+            cluster: None,
             lost,
             questions: 0,
             proposals: VecDeque::new(),
@@ -151,7 +161,9 @@ impl Node {
             proposal_outcomes: Vec::new(),
             change_outcomes: Vec::new(),
             events: Vec::new(),
-        })
+        };
+        node.learn_cluster_id();
+        Ok(node)
     }
 
     /// Feeds in an input. Read `now` after the event happened: with an older time the node relies
@@ -160,7 +172,7 @@ impl Node {
         self.advance_clock(now);
         match input {
             Input::Timer => self.on_timer(),
-            Input::Message(envelope) => self.on_message(envelope),
+            Input::Message(envelope) => self.on_message(Origin::default(), envelope),
             Input::PeerGone(peer) => self.on_peer_gone(peer),
             Input::Written(receipt) => self.on_written(&receipt),
             Input::Applied(index) => self.on_applied(index),

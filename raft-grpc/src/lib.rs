@@ -150,9 +150,9 @@ pub use local::LocalCluster;
 pub use node::{NodeTask, start, start_on};
 pub use orders::{Lag, OrderError};
 pub use raft_core::{
-    ChangeRefusal, Event, GroupId, Ignored, Incarnation, LogIndex, LogPosition, Membership, NodeId,
-    NodeIdError, PeerPace, PeerStatus, RoleKind, SnapshotId, Status, Term, Timestamp,
-    TransferRefusal, VoteRefusal,
+    ChangeRefusal, DirectoryId, Event, GroupId, Ignored, Incarnation, LogIndex, LogPosition,
+    Membership, NodeId, NodeIdError, PeerPace, PeerStatus, RoleKind, SnapshotId, Status, Term,
+    Timestamp, TransferRefusal, VoteRefusal,
 };
 pub use raft_state_machine::{
     AppliedEntry, Capture, RESPONSE_BYTES_MAX, RestoreError, StateMachine, SyncState,

@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use raft_core::{Event, GroupId, Instant as Moment, LogIndex, LogPosition, Node, NodeId, Status};
+use raft_core::{
+    DirectoryId, Event, GroupId, Instant as Moment, LogIndex, LogPosition, Node, NodeId, Status,
+};
 use raft_wal::{Space, Wal, WalStats};
 use tokio::sync::watch;
 
@@ -23,6 +25,10 @@ pub struct NodeStatus {
     pub raft: Status,
     /// The name of the cluster.
     pub cluster: String,
+    /// The id of the cluster, which distinguishes it from others of the same name. `None` until
+    /// this node knows it; then it never changes.
+    #[cfg_attr(feature = "serde", serde(serialize_with = "serialize_id"))]
+    pub cluster_id: Option<DirectoryId>,
     /// This node's outgoing links to the other members, in order of their ids.
     pub peers: Vec<PeerLink>,
     /// The random number that identifies this node's data directory.
@@ -32,6 +38,12 @@ pub struct NodeStatus {
     pub log: LogStatus,
     /// The lengths of the node's queues.
     pub queues: QueueDepths,
+}
+
+/// Serializes an id as 32 hexadecimal digits.
+#[cfg(feature = "serde")]
+fn serialize_id<S: serde::Serializer>(id: &Option<DirectoryId>, to: S) -> Result<S::Ok, S::Error> {
+    serde::Serialize::serialize(&id.map(|id| format!("{:032x}", id.get())), to)
 }
 
 /// The status of the log on disk.
@@ -118,6 +130,7 @@ impl Publisher {
         let (status, watch_status) = watch::channel(NodeStatus {
             raft,
             cluster: identity.cluster.clone(),
+            cluster_id: node.cluster_id(),
             peers: links.statuses(),
             incarnation: identity.incarnation,
             log,
@@ -211,7 +224,9 @@ impl Publisher {
         });
         self.status.send_if_modified(|status| {
             let is_new = (&status.raft, &status.peers) != (&raft, &peers)
-                || (status.log, status.queues) != (log, queues);
+                || (status.log, status.queues, status.cluster_id)
+                    != (log, queues, node.cluster_id());
+            status.cluster_id = node.cluster_id();
             status.raft = raft;
             status.peers = peers;
             status.log = log;

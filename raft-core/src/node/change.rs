@@ -112,22 +112,23 @@ impl Node {
     /// A member that was removed and added again may be another node with the same number: nothing
     /// that the former one acknowledged counts for it.
     pub(super) fn meet_members(&mut self) {
+        self.forget_contradicted_disks();
         let members: Vec<NodeId> = self.configurations.current().nodes().collect();
-        let incarnations = &mut self.incarnations;
+        let disks = &mut self.disks;
         let Role::Leader(leader) = &mut self.role else {
-            return incarnations.retain(|(id, _)| members.contains(id));
+            return disks.retain(|disk| members.contains(&disk.id));
         };
         let last = self.log.last().index;
         for &id in members.iter().filter(|&&id| id != self.config.id) {
             match leader.peer_mut(id) {
                 Some(peer) if peer.departing.is_some() => {
                     *peer = Progress::new(id, last, self.now);
-                    incarnations.retain(|(known, _)| *known != id);
+                    disks.retain(|disk| disk.id != id);
                 }
                 Some(_) => {}
                 None => {
                     leader.peers.push(Progress::new(id, last, self.now));
-                    incarnations.retain(|(known, _)| *known != id);
+                    disks.retain(|disk| disk.id != id);
                 }
             }
         }

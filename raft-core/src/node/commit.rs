@@ -62,6 +62,7 @@ impl Node {
     pub(super) fn set_commit_index(&mut self, index: LogIndex) {
         debug_assert!(index > self.commit_index && index <= self.log.last().index);
         self.commit_index = index;
+        self.learn_cluster_id();
         self.events.push(Event::Committed { index });
         self.settle_proposals();
         self.follow_up_change();

@@ -9,6 +9,7 @@ use super::Node;
 use super::role::{Campaign, Role};
 use crate::event::{Event, Ignored, VoteRefusal};
 use crate::message::{Ballot, BallotKind, Message};
+use crate::origin::Origin;
 use crate::types::{LogPosition, NodeId};
 
 impl Node {
@@ -50,8 +51,14 @@ impl Node {
 
     /// Handles a request for this node's vote. `refuse_at_the_gate` has already refused it if a
     /// leader is alive.
-    pub(super) fn on_request_vote(&mut self, from: NodeId, ballot: Ballot, last: LogPosition) {
-        let refusal = self.refuse_vote(from, ballot.kind, last);
+    pub(super) fn on_request_vote(
+        &mut self,
+        from: NodeId,
+        origin: Origin,
+        ballot: Ballot,
+        last: LogPosition,
+    ) {
+        let refusal = self.refuse_vote(from, origin, ballot.kind, last);
         match refusal {
             Some(why) => self.events.push(Event::VoteRefused { candidate: from, why }),
             // A pre-vote promises nothing and resets no timer.
@@ -62,6 +69,7 @@ impl Node {
                     self.events.push(Event::Voted { term, candidate: from });
                 }
                 self.hard_state.voted_for = Some(from);
+                self.voted_directory = origin.directory;
                 self.reset_election_timer();
             }
         }
@@ -75,6 +83,7 @@ impl Node {
     fn refuse_vote(
         &self,
         from: NodeId,
+        origin: Origin,
         kind: BallotKind,
         last: LogPosition,
     ) -> Option<VoteRefusal> {
@@ -84,7 +93,9 @@ impl Node {
         if last < needed {
             return Some(VoteRefusal::LogBehind { candidate: last, needed });
         }
-        let voted = self.hard_state.voted_for.filter(|&voted| kind.binds() && voted != from);
+        // The vote record has only the number, so after a restart no directory gets the vote again.
+        let is_other = |voted| (voted, self.voted_directory) != (from, origin.directory);
+        let voted = self.hard_state.voted_for.filter(|&voted| kind.binds() && is_other(voted));
         voted.map(|candidate| VoteRefusal::AlreadyVoted { candidate })
     }
 

@@ -28,7 +28,9 @@ impl Node {
             gave_way,
             sticky_until,
             incarnation,
-            incarnations,
+            disks,
+            voted_directory,
+            cluster,
             lost,
             questions,
             proposals,
@@ -46,7 +48,7 @@ impl Node {
         log.fingerprint(hasher);
         (commit_index, handed_out, applied).hash(hasher);
         (election_deadline, campaigns_from, gave_way, sticky_until).hash(hasher);
-        (incarnation, incarnations, lost, questions).hash(hasher);
+        (incarnation, disks, voted_directory, cluster, lost, questions).hash(hasher);
         (proposals, change, reads_taken, patient_reads, snapshots).hash(hasher);
         outbox.fingerprint(hasher);
         (read_outcomes, proposal_outcomes, change_outcomes, events).hash(hasher);

@@ -1,0 +1,149 @@
+//! Member and cluster identity. A member is a number *and* a directory; with that pair as the
+//! server's id, the proofs of the paper also cover a node that replaces another under its number.
+//!
+//! 1. A vote, an acknowledgement or a read confirmation counts for a member only if it comes from
+//!    the directory that the configuration in effect names. A node's vote goes to one directory.
+//! 2. The id of the cluster never changes, and a node takes no message from another cluster.
+
+use super::Node;
+use super::role::Role;
+use crate::event::{Event, Ignored};
+use crate::message::{Envelope, Message};
+use crate::origin::{Origin, differ};
+use crate::types::{DirectoryId, Incarnation, Instant, LogPosition, NodeId};
+
+/// The disk from which a peer's messages last came.
+#[derive(Clone, Copy, Debug, Hash)]
+pub(super) struct PeerDisk {
+    pub(super) id: NodeId,
+    pub(super) directory: Option<DirectoryId>,
+    incarnation: Incarnation,
+}
+
+impl Node {
+    /// Feeds in a message like [`step`](Self::step), and checks the identity of its sender. With
+    /// `step`, a node that has lost its disk or was replaced counts as the member with its number.
+    pub fn receive(&mut self, now: Instant, origin: Origin, envelope: Envelope) {
+        self.advance_clock(now);
+        self.on_message(origin, envelope);
+        self.debug_check_invariants();
+    }
+
+    /// The origin of this node's messages, for [`receive`](Self::receive) at the other nodes.
+    #[must_use]
+    pub const fn origin(&self) -> Origin {
+        Origin::new(self.config.directory, self.cluster)
+    }
+
+    /// The id of the cluster: its committed [name](crate::Membership::cluster), or the directory of
+    /// a voter that has always been alone. `None` until this node knows it; then it never changes.
+    #[must_use]
+    pub const fn cluster_id(&self) -> Option<DirectoryId> {
+        self.cluster
+    }
+
+    /// Sets [`Config::joined`](crate::Config::joined): the node was configured to bootstrap a
+    /// cluster, and is added to an existing one instead. Store that before any later write.
+    pub fn mark_joined(&mut self) {
+        self.config.joined = true;
+    }
+
+    /// Takes the id of the cluster from the log, as soon as it is certain.
+    pub(super) fn learn_cluster_id(&mut self) {
+        if self.cluster.is_some() {
+            return;
+        }
+        let (members, last) = (self.membership(), self.log.last());
+        // No other node can name the cluster first. A damaged log may have lost the other voters.
+        let is_alone = members.voters() == [self.config.id]
+            && !members.is_joint()
+            && !self.config.joined
+            && last > LogPosition::ZERO
+            && last >= self.lost;
+        let own = members.cluster().or(self.config.directory).filter(|_| is_alone);
+        self.cluster = self.configurations.cluster(self.commit_index).or(own);
+    }
+
+    /// Returns why the sender's identity rules out its message.
+    pub(super) fn check_origin(&self, origin: Origin, envelope: &Envelope) -> Option<Ignored> {
+        if differ(self.cluster, origin.cluster) {
+            return Some(Ignored::OtherCluster);
+        }
+        if !self.membership().contradicts(envelope.from, origin.directory) {
+            return None;
+        }
+        // The sender may have replaced that member in entries that this log lacks, and then it
+        // knows the cluster's id. Like any server outside of the configuration it may campaign and
+        // lead (thesis §4.1), but it counts for nothing here.
+        let may_be_successor = origin.cluster == self.cluster.or(self.membership().cluster());
+        match envelope.message {
+            Message::RequestVote { .. }
+            | Message::AppendEntries { .. }
+            | Message::ReadIndexReply { .. }
+            | Message::InstallSnapshot { .. }
+            | Message::SnapshotChunk { .. }
+            | Message::TimeoutNow => (!may_be_successor).then_some(Ignored::OtherDirectory),
+            Message::RequestVoteReply { .. }
+            | Message::AppendEntriesReply { .. }
+            | Message::ReadIndex { .. }
+            | Message::SnapshotRequest { .. } => Some(Ignored::OtherDirectory),
+        }
+    }
+
+    /// Whether this node may answer a request for its vote. A candidate whose configuration names
+    /// no directory would count the vote for the node that had this number before.
+    pub(super) fn may_vote(&self, candidate: Origin) -> bool {
+        // A damaged log may have lost the entry that names this node. A candidate that knows the
+        // cluster's id has a log that names directories.
+        let is_limping = self.log.last() < self.lost;
+        self.configurations.mean(&self.config) || is_limping && candidate.cluster.is_some()
+    }
+
+    /// The highest incarnation that this node has heard of the sender's directory.
+    pub(super) fn incarnation_of(&self, from: NodeId, origin: Origin) -> Incarnation {
+        let is_its = |it: &&PeerDisk| it.id == from && !differ(it.directory, origin.directory);
+        self.disks.iter().find(is_its).map_or(Incarnation::default(), |it| it.incarnation)
+    }
+
+    /// Notes the disk of a peer. If that is another one than before, what the peer has acknowledged
+    /// no longer counts.
+    pub(super) fn note_disk(&mut self, from: NodeId, origin: Origin, incarnation: Incarnation) {
+        let disk = PeerDisk { id: from, directory: origin.directory, incarnation };
+        let is_same = |it: &PeerDisk| {
+            (it.id, it.incarnation) == (from, incarnation) && !differ(it.directory, disk.directory)
+        };
+        if self.disks.iter().any(is_same) || self.membership().contradicts(from, disk.directory) {
+            return;
+        }
+        // Only members and a leader's peers count, which bounds this list. A leader still counts
+        // the acknowledgements of nodes that are about to leave, because their removal may be
+        // truncated.
+        let counts = self.membership().contains(from)
+            || matches!(&self.role, Role::Leader(leader) if leader.peer(from).is_some());
+        match self.disks.iter_mut().find(|it| it.id == from) {
+            Some(known) => *known = disk,
+            None if counts => return self.disks.push(disk),
+            None => return,
+        }
+        self.events.push(Event::PeerReborn { peer: from, incarnation });
+        self.forget_progress(from);
+    }
+
+    /// Forgets what other directories have acknowledged before the configuration named these.
+    pub(super) fn forget_contradicted_disks(&mut self) {
+        let is_other =
+            |node: &Self, it: &PeerDisk| node.membership().contradicts(it.id, it.directory);
+        while let Some(place) = self.disks.iter().position(|it| is_other(self, it)) {
+            let id = self.disks.remove(place).id;
+            self.forget_progress(id);
+        }
+    }
+
+    fn forget_progress(&mut self, id: NodeId) {
+        if let Role::Leader(leader) = &mut self.role
+            && let Some(peer) = leader.peer_mut(id)
+        {
+            peer.reborn(self.log.last().index);
+        }
+    }
+}
