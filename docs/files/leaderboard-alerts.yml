@@ -37,6 +37,13 @@ groups:
           summary: The disk of {{ $labels.instance }} is full
           action: Free some space. Writes then continue without a restart.
 
+      - alert: LeaderboardLogMissing
+        expr: raft_logs_missing_total > 0
+        labels: { severity: page }
+        annotations:
+          summary: The log files of {{ $labels.instance }} were deleted, moved or replaced
+          action: Run `leaderboard backup save` before you stop any node. Then replace this one.
+
       - alert: LeaderboardTwoLeaders
         expr: sum by (job) (raft_is_leader{job="leaderboard-node"}) > 1
         for: 1m

@@ -167,6 +167,7 @@ function trouble(healthy, { log }) {
   const lines = [
     healthy === false && "Not ready yet: the balancer passes it over.",
     log?.space === "low" && "Its disk is nearly full: entries wait for room.",
+    log?.missing && "Its log files are missing: save a backup before you stop it.",
     log?.limping && "It has lost entries, and waits for the others to fill them up again.",
     log?.damages > log?.repairs && "Some of its log is damaged, and not repaired yet.",
   ];

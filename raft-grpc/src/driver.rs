@@ -7,7 +7,7 @@ use raft_core::{
     Event, GroupId, Input, Instant as Moment, LogIndex, Node, Output, RoleKind, Snapshot,
     SnapshotId,
 };
-use raft_wal::{Completion, Repair, Wal};
+use raft_wal::{Completion, Repair, Wal, WalError};
 
 use crate::clock::Clock;
 use crate::closing::close_in_time;
@@ -21,6 +21,7 @@ use crate::inbox::pending::{PendingProposals, PendingReads};
 use crate::inbox::{Gate, Inbox, Turn};
 use crate::links::handshake::Identity;
 use crate::links::peer::Links;
+use crate::missing_log::MissingLog;
 use crate::orders::{Answer, PendingChanges, PendingTransfer};
 use crate::requests::Requests;
 use crate::status::Publisher;
@@ -387,8 +388,14 @@ impl Driver {
 
     /// Answers all pending requests and closes the log.
     async fn finish(self, end: Result<(), Fatal>) -> Result<(), Fatal> {
-        let Self { inbox, wal, apply, snapshots, state, publisher, .. } = self;
-        if let Err(fatal) = &end {
+        let Self { inbox, wal, apply, snapshots, state, mut publisher, node, requests, .. } = self;
+        if let Err(fatal @ Fatal::Disk(WalError::Missing { file })) = &end {
+            tracing::error!(node = %publisher.id(), "the node acknowledges nothing more: {fatal}. \
+                Its memory may have the last copy of the data: save a backup before you stop it");
+            let missing = || MissingLog::of(file, &node, state.applied, requests.accepts.knows);
+            requests.missing_log.get_or_init(missing);
+            publisher.publish_missing_log(&node);
+        } else if let Err(fatal) = &end {
             tracing::error!(node = %publisher.id(), "the node stops: {fatal}");
         }
         // Nothing receives completions any more, so the log's thread must not wait for the driver.

@@ -67,6 +67,9 @@ pub enum NotApplied {
     /// The request timed out before the command reached any log.
     #[error("timed out before the command reached a log")]
     Timeout,
+    /// This node's log files are [missing](crate::RaftHandle::missing_log).
+    #[error("this node's log files were deleted, moved or replaced; use another node")]
+    LogMissing,
 }
 
 /// Why the outcome of a command is unknown.
@@ -118,6 +121,9 @@ pub enum ReadError {
     /// This node is stopping.
     #[error("the node is shutting down; try another one")]
     ShuttingDown,
+    /// This node's log files are [missing](crate::RaftHandle::missing_log).
+    #[error("this node's log files were deleted, moved or replaced; use another node")]
+    LogMissing,
 }
 
 /// A setting that breaks a rule.

@@ -22,6 +22,7 @@ use crate::error::{ProposeError, ReadError};
 use crate::inbox::Read;
 use crate::inbox::pending::Applied;
 use crate::links::handshake::Identity;
+use crate::missing_log::MissingLog;
 use crate::orders::{Done, Edit, LeaderOrder, OrderError, Orders};
 use crate::requests::{Requests, to_leader};
 use crate::status::NodeStatus;
@@ -162,16 +163,17 @@ impl<S: StateMachine> RaftHandle<S> {
     ) -> Result<ReadGuard<'_, S>, ReadError> {
         let deadline = deadline_in(timeout);
         let requests = &self.shared.requests;
-        match consistency {
+        let fresh = match consistency {
             Consistency::Linearizable => {
-                requests.read_linearizable(Read::Linearizable, deadline).await?;
+                requests.read_linearizable(Read::Linearizable, deadline).await
             }
-            Consistency::Lease => requests.read_linearizable(Read::Lease, deadline).await?,
+            Consistency::Lease => requests.read_linearizable(Read::Lease, deadline).await,
             Consistency::AtLeast(index) if self.read_stale().applied().index < index => {
-                requests.read_at_least(index, deadline).await?;
+                requests.read_at_least(index, deadline).await
             }
-            Consistency::AtLeast(_) | Consistency::Stale => {}
-        }
+            Consistency::AtLeast(_) | Consistency::Stale => Ok(()),
+        };
+        fresh.map_err(|error| requests.explain(error))?;
         if self.shared.machine.is_poisoned() {
             // The state machine panicked while it applied an entry; the node is about to stop.
             return Err(ReadError::ShuttingDown);
@@ -209,6 +211,16 @@ impl<S: StateMachine> RaftHandle<S> {
         let machine = self.shared.machine.read();
         let machine = machine.unwrap_or_else(PoisonError::into_inner);
         ReadGuard { machine }
+    }
+
+    /// `Some` once a file of this node's log, or its directory, was deleted, moved or replaced. The
+    /// node notices that within a second, and then takes no part in the cluster. It still serves
+    /// [stale](Consistency::Stale) reads, because its memory may hold the last copy of the data;
+    /// [`NodeTask::wait`](crate::NodeTask::wait) returns the error only after a
+    /// [shutdown](Self::shutdown).
+    #[must_use]
+    pub fn missing_log(&self) -> Option<&MissingLog> {
+        self.shared.requests.missing_log.get()
     }
 
     /// The last published status of the node. Cheap.

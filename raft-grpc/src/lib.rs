@@ -100,7 +100,7 @@
 //! | `orders/` | operator requests: members, leadership, snapshots; `requests/orders.rs` forwards them to the leader |
 //! | `security/` | TLS certificates and their rotation |
 //! | `status.rs`, `telemetry/`, `trail.rs` | status, events, metrics, and log lines that trace a command |
-//! | `clock.rs`, `cluster_time.rs`, `queue.rs`, `closing.rs`, `saved_state.rs` | small parts that the others share |
+//! | `clock.rs`, `cluster_time.rs`, `queue.rs`, `closing.rs`, `missing_log.rs`, `saved_state.rs` | small parts that the others share |
 //!
 //! # Authentication
 //!
@@ -126,6 +126,7 @@ pub mod hostile;
 mod inbox;
 mod links;
 mod local;
+mod missing_log;
 mod node;
 mod orders;
 mod queue;
@@ -147,6 +148,7 @@ pub use inbox::QueueDepths;
 pub use inbox::pending::Applied;
 pub use links::peer::PeerLink;
 pub use local::LocalCluster;
+pub use missing_log::MissingLog;
 pub use node::{NodeTask, start, start_on};
 pub use orders::{Lag, OrderError};
 pub use raft_core::{

@@ -2,14 +2,14 @@
 
 use std::net::TcpListener;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, RwLock};
+use std::sync::{Arc, OnceLock, RwLock};
 
 use raft_core::{
     Contact, DirectoryId, GroupId, Incarnation, LogIndex, LogPosition, Membership, Node, NodeId,
     Snapshot,
 };
 use raft_state_machine::StateMachine;
-use raft_wal::{Completion, OpenError, Opened, SnapshotStore, Wal, WalConfig};
+use raft_wal::{Completion, OpenError, Opened, SnapshotStore, Wal, WalConfig, WalError};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
@@ -247,6 +247,7 @@ impl Recovered {
             time: Arc::clone(&network.links.time),
             accepts,
             draining: draining.clone(),
+            missing_log: OnceLock::new(),
             in_flight: AtomicUsize::new(0),
             meters: RequestMeters::new(),
         });
@@ -477,13 +478,17 @@ impl Ending {
             Err(error) if error.is_panic() => Err(Fatal::Bug),
             Err(_cancelled) => Ok(()),
         };
-        self.draining.cancel();
+        // A program ends when its node does, and that would destroy what can still be saved.
+        if !matches!(end, Err(Fatal::Disk(WalError::Missing { .. }))) {
+            self.draining.cancel();
+        }
         self.network.groups.close(self.group);
         if self.is_alone {
             self.network.end().await;
         } else {
             self.network.leave_group(self.group);
         }
+        self.draining.cancelled().await;
         end
     }
 }

@@ -1,8 +1,8 @@
 //! Proposals and reads on the caller's side: finds the leader within the timeout, and never resends
 //! a command that may have been applied.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -18,6 +18,7 @@ use crate::inbox::Read;
 use crate::inbox::pending::Applied;
 use crate::inbox::pending::{Accepts, Answer, Failure, Proposal, ReadFailure, ReadWaiter};
 use crate::links::forward::Forwarders;
+use crate::missing_log::MissingLog;
 use crate::queue::{Refused, Sender};
 use crate::status::Leadership;
 use crate::telemetry::meters::RequestMeters;
@@ -45,6 +46,8 @@ pub(crate) struct Requests {
     pub(crate) accepts: Accepts,
     /// Cancelled when the node refuses new requests.
     pub(crate) draining: CancellationToken,
+    /// Set when the driver has ended because the files of its log are missing.
+    pub(crate) missing_log: OnceLock<MissingLog>,
     pub(crate) in_flight: AtomicUsize,
     pub(crate) meters: RequestMeters,
 }
@@ -97,10 +100,18 @@ impl Requests {
         // request fails.
         self.in_flight.fetch_add(1, Ordering::AcqRel);
         let in_flight = InFlight(&self.in_flight);
-        if self.draining.is_cancelled() {
+        if self.draining.is_cancelled() || self.missing_log.get().is_some() {
             return Err(Nobody::ShuttingDown);
         }
         Ok(in_flight)
+    }
+
+    /// Gives the reason if a read failed because the driver has ended without its log.
+    pub(crate) fn explain(&self, error: ReadError) -> ReadError {
+        match error {
+            ReadError::ShuttingDown if self.missing_log.get().is_some() => ReadError::LogMissing,
+            error => error,
+        }
     }
 
     /// Sends a command to the leader and waits until it is committed and applied.
@@ -112,6 +123,14 @@ impl Requests {
         let begin = Instant::now();
         let trail = trail::proposal(self.id, command.len());
         let outcome = self.propose_somewhere(command, deadline).instrument(trail.clone()).await;
+        let outcome = outcome.map_err(|error| match error {
+            ProposeError::NotApplied(NotApplied::ShuttingDown)
+                if self.missing_log.get().is_some() =>
+            {
+                NotApplied::LogMissing.into()
+            }
+            error => error,
+        });
         trail::answered(&trail, &outcome);
         self.meters.proposed(begin.elapsed(), &outcome);
         outcome

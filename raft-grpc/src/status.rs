@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use raft_core::{
-    DirectoryId, Event, GroupId, Instant as Moment, LogIndex, LogPosition, Node, NodeId, Status,
+    DirectoryId, Event, GroupId, Instant as Moment, LogIndex, LogPosition, Node, NodeId, RoleKind,
+    Status,
 };
 use raft_wal::{Space, Wal, WalStats};
 use tokio::sync::watch;
@@ -13,7 +14,7 @@ use crate::links::handshake::Identity;
 use crate::links::peer::Links;
 use crate::links::peer::PeerLink;
 use crate::telemetry::events::{Chronicle, Readers, chronicle};
-use crate::telemetry::meters::{StatusGauges, forgetful_peers};
+use crate::telemetry::meters::{StatusGauges, forgetful_peers, missing_logs};
 
 /// The last published status of a node and its links. It is published at once when the role, the
 /// term or the leader changes, and otherwise at most ten milliseconds late.
@@ -186,6 +187,20 @@ impl Publisher {
             }
             _ => {}
         }
+    }
+
+    /// Publishes the last status of a node whose log is missing: it neither leads nor follows.
+    pub(crate) fn publish_missing_log(&mut self, node: &Node) {
+        let mut raft = node.status();
+        (raft.role, raft.leader, raft.transferring_to) = (RoleKind::Follower, None, None);
+        raft.peers.clear();
+        self.gauges.tell(&raft);
+        missing_logs().increment(1);
+        self.leadership.send_replace(Leadership::default());
+        self.status.send_modify(|status| {
+            status.raft = raft;
+            status.peers.iter_mut().for_each(|link| link.connected = false);
+        });
     }
 
     /// Publishes the status if it is due. Call this at the end of every turn.

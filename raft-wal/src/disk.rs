@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use rustix::io::Errno;
 
-use crate::error::DiskError;
+use crate::error::{DiskError, WalError};
 use crate::format::SECTOR_BYTES;
 
 /// One directory, used by one process at a time.
@@ -56,6 +56,16 @@ pub trait Disk: Send + Sync {
     /// # Errors
     /// The errors of the operating system.
     fn remove(&self, name: &str) -> io::Result<()>;
+
+    /// Whether the next start would find this file: its name exists, and still refers to the file
+    /// that this disk wrote to. A deleted or displaced file takes writes and syncs without an
+    /// error, so only this shows that they are lost. The log asks after every sync.
+    ///
+    /// True if the disk cannot tell, which is the default.
+    fn is_in_place(&self, name: &str) -> bool {
+        let _ = name;
+        true
+    }
 
     /// Makes all names, and the files that they refer to, durable.
     ///
@@ -132,6 +142,10 @@ impl Disk for Guarded {
 
     fn remove(&self, name: &str) -> io::Result<()> {
         self.disk.remove(name)
+    }
+
+    fn is_in_place(&self, name: &str) -> bool {
+        self.disk.is_in_place(name)
     }
 
     fn sync_directory(&self) -> io::Result<()> {
@@ -238,6 +252,11 @@ impl NamedFile {
 
 pub(crate) fn sync_directory(disk: &dyn Disk) -> Result<(), DiskError> {
     disk.sync_directory().map_err(DiskError::of("sync", "the directory"))
+}
+
+/// Checks that the next start would find this file.
+pub(crate) fn check_in_place(disk: &dyn Disk, name: &str) -> Result<(), WalError> {
+    if disk.is_in_place(name) { Ok(()) } else { Err(WalError::Missing { file: name.to_owned() }) }
 }
 
 /// Removes a file. It is not an error if the file is already gone.

@@ -66,6 +66,16 @@ pub enum WalError {
         /// The file in the directory.
         file: String,
     },
+    /// A file of the log, or its directory, was deleted, moved or replaced while the log was open.
+    /// The next start would lack acknowledged writes, so the log acknowledges no more.
+    #[error(
+        "the log's file {file} is missing: it, or its directory, was deleted, moved or replaced"
+    )]
+    Missing {
+        /// The file in the directory. On a [`SharedDisk`](crate::SharedDisk), the journal may be
+        /// missing instead.
+        file: String,
+    },
     /// A write does not continue the log. This is a bug in the caller, not a fault of the disk. The
     /// log wrote nothing of it.
     #[error("a write was refused, this is a bug in its producer: {reason}")]
@@ -84,7 +94,11 @@ pub enum WalError {
 impl From<DiskError> for WalError {
     fn from(error: DiskError) -> Self {
         let DiskError { doing, file, source } = error;
-        Self::Disk { doing, file, source }
+        if is_missing(&source) {
+            Self::Missing { file }
+        } else {
+            Self::Disk { doing, file, source }
+        }
     }
 }
 
@@ -267,6 +281,11 @@ fn what_to_do_about(error: &io::Error) -> &'static str {
 
 pub(crate) fn is_full(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
+}
+
+pub(crate) fn is_missing(error: &io::Error) -> bool {
+    use io::ErrorKind::{NotADirectory, NotFound, StaleNetworkFileHandle};
+    matches!(error.kind(), NotFound | NotADirectory | StaleNetworkFileHandle)
 }
 
 const REJOIN: &str = "do not edit or delete files here, and keep a copy of the directory; if a file \

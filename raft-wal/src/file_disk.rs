@@ -1,9 +1,11 @@
 //! The real disk: a directory of this machine, locked against other processes.
 
-use std::fs::{self, File, OpenOptions};
+use std::collections::BTreeMap;
+use std::fs::{self, File, Metadata, OpenOptions};
 use std::io::{self, Read};
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, MetadataExt as _};
 use std::path::{Path, PathBuf};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -11,7 +13,7 @@ use rustix::fs::{FlockOperation, flock};
 use rustix::io::Errno;
 
 use crate::disk::{Disk, DiskFile};
-use crate::error::{DiskError, OpenError};
+use crate::error::{DiskError, OpenError, is_missing};
 
 /// The lock file, which keeps a second process out. It is empty and never removed.
 pub(crate) const LOCK_FILE: &str = "LOCK";
@@ -30,6 +32,15 @@ pub struct FileDisk {
     /// Stays open, because syncing it makes names durable.
     directory: File,
     lock: File,
+    /// The files that were opened for writing, by their current names.
+    written: Mutex<BTreeMap<String, Inode>>,
+}
+
+/// The device and the inode number, which tell a file from a copy of it.
+type Inode = (u64, u64);
+
+fn inode(metadata: &Metadata) -> Inode {
+    (metadata.dev(), metadata.ino())
 }
 
 impl FileDisk {
@@ -53,7 +64,17 @@ impl FileDisk {
         let lock = options.open(&path);
         let lock = lock.map_err(DiskError::of("open", &path.display().to_string()))?;
         wait_for_lock(&lock, dir)?;
-        Ok(Self { dir: dir.to_owned(), directory, lock })
+        Ok(Self { dir: dir.to_owned(), directory, lock, written: Mutex::default() })
+    }
+
+    fn written(&self) -> MutexGuard<'_, BTreeMap<String, Inode>> {
+        self.written.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn for_writing(&self, name: &str, file: File) -> io::Result<Box<dyn DiskFile>> {
+        let inode = inode(&file.metadata()?);
+        self.written().insert(name.to_owned(), inode);
+        Ok(Box::new(RealFile(file)))
     }
 }
 
@@ -178,7 +199,7 @@ impl Disk for FileDisk {
     fn create(&self, name: &str) -> io::Result<Box<dyn DiskFile>> {
         let mut options = OpenOptions::new();
         options.read(true).write(true).create_new(true);
-        Ok(Box::new(RealFile(options.open(self.dir.join(name))?)))
+        self.for_writing(name, options.open(self.dir.join(name))?)
     }
 
     fn open(&self, name: &str) -> io::Result<Box<dyn DiskFile>> {
@@ -187,15 +208,31 @@ impl Disk for FileDisk {
 
     fn open_to_write(&self, name: &str) -> io::Result<Box<dyn DiskFile>> {
         let options = OpenOptions::new().read(true).write(true).to_owned();
-        Ok(Box::new(RealFile(open_regular_with(&options, &self.dir.join(name))?)))
+        self.for_writing(name, open_regular_with(&options, &self.dir.join(name))?)
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
-        fs::rename(self.dir.join(from), self.dir.join(to))
+        fs::rename(self.dir.join(from), self.dir.join(to))?;
+        let mut written = self.written();
+        match written.remove(from) {
+            Some(inode) => written.insert(to.to_owned(), inode),
+            None => written.remove(to),
+        };
+        Ok(())
     }
 
     fn remove(&self, name: &str) -> io::Result<()> {
+        self.written().remove(name);
         fs::remove_file(self.dir.join(name))
+    }
+
+    fn is_in_place(&self, name: &str) -> bool {
+        // By its path, as the next start looks for it: the open directory may have moved.
+        match fs::metadata(self.dir.join(name)) {
+            Ok(found) => self.written().get(name).is_none_or(|known| *known == inode(&found)),
+            // A disk that fails says so at the next write.
+            Err(error) => !is_missing(&error),
+        }
     }
 
     fn sync_directory(&self) -> io::Result<()> {

@@ -7,12 +7,13 @@ use std::sync::Arc;
 use raft_core::{Entry, GroupId, HardState, Payload, Write};
 
 use crate::config::WalConfig;
-use crate::disk::{Disk, random, sync_directory};
+use crate::disk::{Disk, check_in_place, random, sync_directory};
 use crate::error::{DiskError, WalError, unless_full};
 use crate::format::SMALL_BATCH_BYTES;
 use crate::format::batch::{Encoder, batch_bytes};
 use crate::format::header::{Link, SegmentHeader};
 use crate::format::record::{Record, base_bytes, entry_bytes, record_bytes};
+use crate::identity::IDENTITY_FILE;
 use crate::snapshots::SnapshotStore;
 use crate::spare::{Spare, SpareJob};
 use crate::state::LogState;
@@ -202,6 +203,19 @@ impl Log {
     /// Reports that a [`SpareJob`] failed. The log may request another one.
     pub fn spare_failed(&mut self) {
         (self.spare_ordered, self.spare_missed) = (false, true);
+    }
+
+    /// Checks that the next start would find the current segment.
+    pub(crate) fn check_segment(&self) -> Result<(), WalError> {
+        check_in_place(self.disk(), &self.segment.file.name)
+    }
+
+    /// Checks that the next start would find every file of the log.
+    pub(crate) fn check_files(&self) -> Result<(), WalError> {
+        self.check_segment()?;
+        let sealed = self.sealed.iter().map(|sealed| sealed.name.as_str());
+        sealed.chain([IDENTITY_FILE]).try_for_each(|name| check_in_place(self.disk(), name))?;
+        self.snapshots.check_files()
     }
 
     pub(crate) fn segment_id(&self) -> u64 {

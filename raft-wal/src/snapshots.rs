@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use bytes::Bytes;
 use raft_core::{ChunkOrder, Incoming, LogBase, LogIndex, LogPosition, Snapshot, SnapshotId};
 
-use crate::disk::{Disk, NamedFile, discard, sync_directory};
+use crate::disk::{Disk, NamedFile, check_in_place, discard, sync_directory};
 use crate::error::{DiskError, WalError};
 use crate::format::snapshot::{CHUNK_BYTES, HEADER_BYTES, decode_header};
 
@@ -100,6 +100,15 @@ impl SnapshotStore {
     #[must_use]
     pub fn held(&self) -> Vec<Snapshot> {
         self.state().held.clone()
+    }
+
+    /// Checks that the next start would find the snapshots that are held.
+    pub(crate) fn check_files(&self) -> Result<(), WalError> {
+        // The lock keeps the files from being removed meanwhile. Its holder may be syncing, and the
+        // log must not wait for that: it checks again soon.
+        let Ok(state) = self.shared.state.try_lock() else { return Ok(()) };
+        let mut names = state.held.iter().map(|held| snapshot_name(held.base.position));
+        names.try_for_each(|name| check_in_place(self.disk(), &name))
     }
 
     /// The index from which the log must be kept to replace a damaged newest snapshot: that of the

@@ -13,6 +13,7 @@ use crate::{Running, must_not_skip};
 
 pub(crate) mod chaos;
 mod clocks;
+mod deleted;
 mod moved;
 mod operators;
 mod refusals;
@@ -46,6 +47,11 @@ pub(crate) fn trials() -> Vec<Trial> {
         }),
         trial("directories_of_the_first_release_are_upgraded", |cluster, _| {
             Box::pin(moved::directories_of_the_first_release_are_upgraded(cluster))
+        }),
+        trial("backup_after_all_directories_are_deleted_has_every_score", |cluster, keep| {
+            Box::pin(deleted::backup_after_all_directories_are_deleted_has_every_score(
+                cluster, keep,
+            ))
         }),
         trial("one_directory_is_for_one_node", |cluster, keep| {
             Box::pin(refusals::one_directory_is_for_one_node(cluster, keep))

@@ -14,11 +14,15 @@ use raft_grpc::{AppliedEntry, LogPosition, NodeConfig, NodeId, StateMachine as _
 use raft_wal::inspect::{Inspector, Recovered};
 use raft_wal::{OpenError, OpenErrorKind};
 
+use super::client::Client;
 use super::download::{NewFile, download, failure, pour};
+use super::request_error::RequestError;
 use super::{EndpointArgs, progress as tell, say};
 use crate::commands::progress;
 use crate::exit::{BAD_USAGE, DISK_FAILURE, FAILED, Failure, REFUSED_FOR_SAFETY};
 use crate::node;
+
+mod missing_logs;
 
 pub(crate) const BACKUP_HELP: &str = "\
 A backup contains all boards and idempotency keys, so a new cluster continues where
@@ -120,19 +124,40 @@ pub(crate) async fn backup(args: &BackupArgs) -> Result<(), Failure> {
             new.finish(written, verify)
         }
         BackupCommand::Save { file, stale, data_dir: None, endpoints } => {
-            let path = if *stale { "/v1/backup?consistency=stale" } else { "/v1/backup" };
             let client = endpoints.client()?;
-            if file != Path::new("-") {
-                return download(&client, path, file, verify).await;
-            }
-            if io::stdout().is_terminal() {
+            if file == Path::new("-") && io::stdout().is_terminal() {
                 let message = "a terminal can't show a backup: redirect the output".to_owned();
                 return Err(Failure { exit_code: BAD_USAGE, message });
             }
-            pour(&client, path, false).await
+            save(&client, file, *stale).await.map_err(|error| error.tell(client.guessing))
         }
         BackupCommand::Verify { file } => verify(file).map(|about| say(&about)),
         BackupCommand::Restore { file, node } => restore(file, node),
+    }
+}
+
+async fn save(client: &Client, file: &Path, stale: bool) -> Result<(), RequestError> {
+    let from = async |client: &Client, stale: bool| {
+        let path = if stale { "/v1/backup?consistency=stale" } else { "/v1/backup" };
+        if file == Path::new("-") {
+            pour(client, path, false).await
+        } else {
+            download(client, path, file, verify).await
+        }
+    };
+    match from(client, stale).await {
+        Err(error @ (RequestError::Refused(_) | RequestError::NotSent(_))) if !stale => {
+            let Some((node, address)) = missing_logs::last_copy(client).await else {
+                return Err(error);
+            };
+            tell(&format!(
+                "too many nodes have lost their log files: saving the memory of node {node}"
+            ));
+            let mut client = client.clone();
+            client.endpoints = vec![address];
+            from(&client, true).await
+        }
+        saved => saved,
     }
 }
 

@@ -58,13 +58,13 @@ pub(super) async fn download(
     path: &str,
     file: &Path,
     check: impl FnOnce(&Path) -> Result<String, Failure>,
-) -> Result<(), Failure> {
-    let new = NewFile::called(file)?;
+) -> Result<(), RequestError> {
+    let new = NewFile::called(file).map_err(RequestError::Failed)?;
     let fetched = client.in_turn(Policy::UntilAnswered, |endpoint, limit| {
         fetch(client, endpoint, path, &new.incomplete, limit)
     });
-    let fetched = fetched.await.map_err(|request_error| request_error.tell(client.guessing));
-    new.finish(fetched, check)
+    fetched.await.inspect_err(|_| drop(fs::remove_file(&new.incomplete)))?;
+    new.finish(Ok(()), check).map_err(RequestError::Failed)
 }
 
 /// Fetches a file from one address.
@@ -89,11 +89,11 @@ async fn fetch(
 
 /// Writes a file to standard output. A reader that ends early, such as `head`, is a failure unless
 /// `in_part` says that a part of the file is of use.
-pub(super) async fn pour(client: &Client, path: &str, in_part: bool) -> Result<(), Failure> {
+pub(super) async fn pour(client: &Client, path: &str, in_part: bool) -> Result<(), RequestError> {
     let poured = client.in_turn(Policy::UntilAnswered, |endpoint, limit| {
         pour_from(client, endpoint, path, in_part, limit)
     });
-    poured.await.map_err(|request_error| request_error.tell(client.guessing))
+    poured.await
 }
 
 /// The same from one address. Once the output has begun, no other node can go on with it.

@@ -68,10 +68,12 @@ pub(crate) async fn export(args: &ExportArgs) -> Result<(), Failure> {
         format.to_possible_value().expect("none is hidden").get_name(),
         season.unwrap_or_default(),
     );
-    if args.file == Path::new("-") {
-        return pour(&client, &path, true).await;
-    }
-    download(&client, &path, &args.file, |file| check(file, format)).await
+    let exported = if args.file == Path::new("-") {
+        pour(&client, &path, true).await
+    } else {
+        download(&client, &path, &args.file, |file| check(file, format)).await
+    };
+    exported.map_err(|request_error| request_error.tell(client.guessing))
 }
 
 /// Reads the file as an import would, and counts the players.

@@ -44,6 +44,16 @@ pub(super) struct LinkView {
 #[derive(Clone, Debug, Deserialize)]
 pub(super) struct LogView {
     pub(super) space: String,
+    #[serde(default)]
+    pub(super) missing: Option<MissingView>,
+}
+
+/// A log whose files were deleted, moved or replaced.
+#[derive(Clone, Debug, Deserialize)]
+pub(super) struct MissingView {
+    pub(super) file: String,
+    pub(super) last_term: u64,
+    pub(super) last_index: u64,
 }
 
 /// The file system that contains the log.
@@ -68,6 +78,10 @@ pub(super) struct MemberView {
 impl ClusterView {
     pub(super) fn leads(&self) -> bool {
         self.role == "leader"
+    }
+
+    pub(super) fn missing_log(&self) -> Option<&MissingView> {
+        self.log.as_ref()?.missing.as_ref()
     }
 
     pub(super) fn member(&self, id: u64) -> Option<&MemberView> {

@@ -8,7 +8,9 @@ use bytes::Bytes;
 use http::HeaderValue;
 use http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
 use leaderboard_app_state::backup::{self, Head};
-use raft_grpc::{LogPosition, Timestamp};
+use leaderboard_app_state::leaderboard::Leaderboard;
+use leaderboard_app_state::snapshot::Captured;
+use raft_grpc::{LogPosition, MissingLog, RaftHandle, StateMachine as _, Timestamp};
 use tokio::sync::mpsc;
 
 use super::events::body_of;
@@ -42,6 +44,10 @@ pub(crate) async fn backup(api: Arc<Api>, request: Request) -> Result<Response, 
         let (state, level) = freshness.state(&api, deadline).await?;
         (state.applied(), state.latest(), state.capture(), level)
     };
+    let (position, latest, state) = match api.raft.missing_log() {
+        Some(_) => with_whole_log(api.raft.clone()).await?,
+        None => (position, latest, state),
+    };
     let status = api.raft.status();
     if position == LogPosition::ZERO && status.raft.last.index > status.raft.commit {
         // A node that restarts alone does not know which part of its log was acknowledged, and an
@@ -70,6 +76,29 @@ pub(crate) async fn backup(api: Arc<Api>, request: Request) -> Result<Response, 
     let name = format!("attachment; filename=\"leaderboard-{}.backup\"", position.index.0);
     headers.insert(CONTENT_DISPOSITION, name.parse().expect("digits are fit for a header"));
     Ok(response)
+}
+
+/// The state after the whole log of a node whose files are missing. No leader will tell it which of
+/// its last entries were acknowledged, and there may be no other copy of them.
+async fn with_whole_log(
+    raft: RaftHandle<Leaderboard>,
+) -> Result<(LogPosition, Timestamp, Captured), Problem> {
+    let apply = move || {
+        let (mut position, mut state) = {
+            let state = raft.read_stale();
+            (state.applied(), Leaderboard::clone(&state))
+        };
+        if let Some(MissingLog { commands, last, .. }) = raft.missing_log() {
+            for command in commands.iter().filter(|command| command.position > position) {
+                state.apply(command);
+            }
+            position = position.max(*last);
+        }
+        (position, state.latest(), state.capture())
+    };
+    let applied = tokio::task::spawn_blocking(apply).await;
+    applied
+        .map_err(|error| Problem::refused(Code::Internal, format!("The backup failed: {error}.")))
 }
 
 pub(super) fn describe(document: &mut Document) {

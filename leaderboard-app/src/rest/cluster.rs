@@ -7,13 +7,15 @@ use std::time::Duration;
 use http::StatusCode;
 use leaderboard_app_state::agreement::Difference;
 use raft_grpc::{
-    Consistency, LogIndex, LogStatus, NodeId, NodeStatus, QueueDepths, RoleKind, Space,
+    Consistency, LogIndex, LogPosition, LogStatus, MissingLog, NodeId, NodeStatus, QueueDepths,
+    RoleKind, Space,
 };
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::openapi::Document;
+use super::operations::refuse_if_stopping;
 use super::params::Params;
 use super::problem::{Code, Problem};
 use super::request::Deadline;
@@ -106,6 +108,9 @@ struct Log {
     /// Whether the log has lost entries that the node may have acknowledged, and waits for the
     /// leader to send them again.
     limping: bool,
+    /// Set if a file of the log was deleted, moved or replaced. The node then takes no part in the
+    /// cluster, and only keeps its data for a backup.
+    missing: Option<Missing>,
     backlog_bytes: u64,
     syncs: u64,
     longest_sync_ms: u64,
@@ -114,8 +119,17 @@ struct Log {
     repairs: u64,
 }
 
+#[derive(Serialize, JsonSchema)]
+#[schemars(rename = "MissingLog")]
+struct Missing {
+    file: String,
+    /// The last entry that a stale backup of this node contains.
+    last_term: u64,
+    last_index: u64,
+}
+
 impl Log {
-    fn of(status: &LogStatus) -> Self {
+    fn of(status: &LogStatus, missing: Option<&MissingLog>, applied: LogPosition) -> Self {
         let LogStatus { space, limping_until, stats, backlog_bytes, .. } = status;
         Self {
             space: match space {
@@ -123,6 +137,10 @@ impl Log {
                 Space::Low => "low",
             },
             limping: limping_until.is_some(),
+            missing: missing.map(|missing| {
+                let LogPosition { term, index } = missing.last.max(applied);
+                Missing { file: missing.file.clone(), last_term: term.0, last_index: index.0 }
+            }),
             backlog_bytes: *backlog_bytes,
             syncs: stats.batches,
             longest_sync_ms: u64::try_from(stats.longest_sync.as_millis()).unwrap_or(u64::MAX),
@@ -176,12 +194,12 @@ pub(crate) async fn cluster(api: Arc<Api>, request: Request) -> Result<Response,
     let (applied, digest, difference, ahead) = {
         let (now, state) = (api.raft.time(), api.raft.read_stale());
         let difference = state.agreement().difference();
-        (state.applied().index, state.digest(), difference, state.ahead_of(now))
+        (state.applied(), state.digest(), difference, state.ahead_of(now))
     };
     let status = api.raft.status();
     let raft = &status.raft;
     // The published status may be a moment older than the state machine.
-    let commit = raft.commit.max(applied);
+    let commit = raft.commit.max(applied.index);
     let addresses = api.raft.addresses();
     let members = raft.membership.nodes().map(|id| member(&api, &status, &addresses, id)).collect();
     let links = status.peers.iter().map(|link| Link {
@@ -199,14 +217,14 @@ pub(crate) async fn cluster(api: Arc<Api>, request: Request) -> Result<Response,
         members,
         last_index: raft.last.index.max(commit).0,
         commit_index: commit.0,
-        applied_index: applied.0,
+        applied_index: applied.index.0,
         snapshot_index: raft.snapshot.map_or(0, |snapshot| snapshot.position.index.0),
         digest: digest.to_string(),
         diverged: difference.map(Diverged::from),
         incarnation: format!("{:032x}", status.incarnation),
         links: links.collect(),
         boards_ahead_seconds: ahead.as_secs(),
-        log: Log::of(&status.log),
+        log: Log::of(&status.log, api.raft.missing_log(), applied),
         disk: api.disk.last().map(Disk::from),
         queues: Queues::of(&status.queues),
         events: events::last(&api),
@@ -281,10 +299,7 @@ pub(crate) async fn readyz(api: Arc<Api>, request: Request) -> Result<Response, 
             return Err(Problem::refused(Code::OutOfRange, detail));
         }
     };
-    if api.is_stopping() {
-        let detail = "This node is stopping; use another one.";
-        return Err(Problem::try_again(Code::ShuttingDown, detail));
-    }
+    refuse_if_stopping(&api)?;
     let raft = api.raft.status().raft;
     if !raft.membership.contains(api.node) {
         // Its state gets older and older, or is still empty.
@@ -327,6 +342,7 @@ pub(super) fn describe(document: &mut Document) {
             Code::InvalidHeader,
             Code::NoLeader,
             Code::Overloaded,
+            Code::LogMissing,
             Code::ShuttingDown,
             Code::NotAMember,
             Code::Loading,
@@ -377,6 +393,7 @@ impl Cluster {
             log: Log {
                 space: "ample",
                 limping: false,
+                missing: None,
                 backlog_bytes: 0,
                 syncs: 400,
                 longest_sync_ms: 3,

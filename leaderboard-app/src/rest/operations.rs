@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use http::header::HOST;
 use http::{HeaderMap, StatusCode};
-use raft_grpc::{ChangeRefusal, NodeId, OrderError, TransferRefusal};
+use raft_grpc::{ChangeRefusal, NodeId, NotApplied, OrderError, TransferRefusal};
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -189,6 +189,10 @@ pub(super) fn refuse_if_stopping(api: &Api) -> Result<(), Problem> {
     if api.is_stopping() {
         let detail = "This node is stopping; use another one.";
         return Err(Problem::try_again(Code::ShuttingDown, detail));
+    }
+    if api.raft.missing_log().is_some() {
+        let detail = format!("{}.", sentence(&NotApplied::LogMissing));
+        return Err(Problem::try_again(Code::LogMissing, detail));
     }
     Ok(())
 }

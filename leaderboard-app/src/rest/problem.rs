@@ -123,6 +123,7 @@ impl Problem {
                     NotApplied::NotAMember => Code::NotAMember,
                     NotApplied::Superseded => Code::LeaderChanged,
                     NotApplied::DiskFull => Code::DiskFull,
+                    NotApplied::LogMissing => Code::LogMissing,
                     NotApplied::TooLarge { .. } => Code::BodyTooLarge,
                     NotApplied::UnknownCommand => Code::NodesDiffer,
                     NotApplied::ShuttingDown => Code::ShuttingDown,
@@ -151,6 +152,7 @@ impl Problem {
         let code = match error {
             ReadError::NoLeader => Code::NoLeader,
             ReadError::NotAMember => Code::NotAMember,
+            ReadError::LogMissing => Code::LogMissing,
             ReadError::Timeout => Code::DeadlinePassed,
             ReadError::ShuttingDown => Code::ShuttingDown,
             // `Busy`, and any future reason to refuse a request immediately.

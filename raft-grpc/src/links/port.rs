@@ -87,7 +87,7 @@ async fn follow(
     draining: CancellationToken,
     stop: CancellationToken,
 ) {
-    draining.cancelled().await;
+    stop.run_until_cancelled(draining.cancelled()).await;
     tell(&reporter, ServingStatus::NotServing).await;
     stop.cancelled().await;
     for service in HEALTHY_SERVICES {

@@ -38,6 +38,7 @@ impl StatusGauges {
         let leader_changes = metrics::counter!("raft_leader_changes_total", labels.clone());
         // Creates the metrics before the first event.
         leader_changes.increment(0);
+        missing_logs().increment(0);
         drop(snapshot_seconds());
         Self {
             term: metrics::gauge!("raft_term", labels.clone()),
@@ -172,6 +173,15 @@ pub(crate) fn undelivered_messages() -> Counter {
 /// Cases in which a member's disk lost entries that it had acknowledged.
 pub(crate) fn forgetful_peers() -> Counter {
     metrics::counter!("raft_peers_lost_entries_total")
+}
+
+/// Logs whose files went missing while they were open.
+pub(crate) fn missing_logs() -> Counter {
+    metrics::describe_counter!(
+        "raft_logs_missing_total",
+        "Logs of this node whose files were deleted, moved or replaced while it ran"
+    );
+    metrics::counter!("raft_logs_missing_total")
 }
 
 /// The end of the validity period of this node's certificate, in seconds since 1970.

@@ -6,6 +6,7 @@ mod groups;
 mod harness;
 mod loading;
 mod members;
+mod missing_log;
 mod network;
 mod released;
 mod removal;

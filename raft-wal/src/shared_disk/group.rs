@@ -112,6 +112,11 @@ impl Disk for GroupDisk {
         Ok(())
     }
 
+    fn is_in_place(&self, name: &str) -> bool {
+        // The journal may have the only durable copy of the file's last writes.
+        [&self.real(name), JOURNAL_FILE].iter().all(|name| self.shared.disk.is_in_place(name))
+    }
+
     fn sync_directory(&self) -> io::Result<()> {
         let _one_at_a_time = lock(&self.shared.syncing_directory);
         let number = {

@@ -15,14 +15,17 @@ pub(super) struct Timers {
     pub(super) scrub: Option<Instant>,
     /// When to ask for room again.
     pub(super) space: Option<Instant>,
+    /// When to check that no file is missing.
+    pub(super) files: Option<Instant>,
 }
 
 impl Timers {
     pub(super) fn new(config: &WalConfig, now: Instant) -> Self {
         let WalConfig { mark_after, scrub_interval, .. } = *config;
         let space_retry = SPACE_RETRY;
-        let (mark, scrub, space) = (None, None, None);
-        let mut timers = Self { mark_after, scrub_interval, space_retry, mark, scrub, space };
+        let (mark, scrub, space, files) = (None, None, None, None);
+        let mut timers =
+            Self { mark_after, scrub_interval, space_retry, mark, scrub, space, files };
         if !scrub_interval.is_zero() {
             timers.scrub_later(now);
         }
@@ -31,7 +34,7 @@ impl Timers {
 
     /// The earliest timer.
     pub(super) fn next(&self) -> Option<Instant> {
-        [self.mark, self.scrub, self.space].into_iter().flatten().min()
+        [self.mark, self.scrub, self.space, self.files].into_iter().flatten().min()
     }
 
     pub(super) fn mark_later(&mut self, now: Instant) {
@@ -40,6 +43,10 @@ impl Timers {
 
     pub(super) fn scrub_later(&mut self, now: Instant) {
         self.scrub = Some(now + self.scrub_interval);
+    }
+
+    pub(super) fn check_files_later(&mut self, now: Instant) {
+        self.files = Some(now + FILES_INTERVAL);
     }
 
     pub(super) fn ask_for_room_later(&mut self, now: Instant) {
@@ -58,6 +65,9 @@ pub(super) fn take_due(timer: &mut Option<Instant>, now: Instant) -> bool {
 }
 
 const SPACE_RETRY: Duration = Duration::from_millis(500);
+
+/// How long a missing file other than the current segment can go unnoticed.
+const FILES_INTERVAL: Duration = Duration::from_millis(500);
 
 #[cfg(test)]
 mod tests {

@@ -85,10 +85,11 @@ impl Writer {
     }
 
     fn run(&mut self) -> Result<(), Failed> {
+        self.timers.check_files_later(Instant::now());
         loop {
             let done = match self.next_work() {
                 Work::Writes(mut batch) => self.write_when_there_is_room(&mut batch),
-                Work::Compact(base) => self.log.compact(&base),
+                Work::Compact(base) => self.compact(&base),
                 Work::Rewrite(entries, then) => self.rewrite(&entries).map(then),
                 Work::Chores => Ok(()),
                 Work::End => return Ok(()),
@@ -174,9 +175,25 @@ impl Writer {
         let compaction = queue.compaction_behind(batch);
         drop(queue);
         if let Some(base) = compaction {
-            self.log.compact(&base)?;
+            self.compact(&base)?;
         }
+        self.check_files_if_due()?;
         self.take_findings()
+    }
+
+    fn compact(&mut self, base: &LogBase) -> Result<(), WalError> {
+        // It removes files by name, which must not hit a directory that has replaced this one.
+        self.log.check_segment()?;
+        self.log.compact(base)
+    }
+
+    fn check_files_if_due(&mut self) -> Result<(), WalError> {
+        let now = Instant::now();
+        if !take_due(&mut self.timers.files, now) {
+            return Ok(());
+        }
+        self.timers.check_files_later(now);
+        self.log.check_files()
     }
 
     /// Writes the batch, or the part before the first write that needs room. Removes from it what
@@ -201,6 +218,8 @@ impl Writer {
     fn write(&mut self, batch: &mut Vec<Write>) -> Result<(), WalError> {
         let mut started = Instant::now();
         let segment = self.log.segment_id();
+        // A roll must not add a file to a directory that has replaced this one.
+        self.log.check_segment()?;
         self.log.append(batch)?;
         let mut waited = false;
         while let Err(error) = self.log.sync() {
@@ -208,7 +227,10 @@ impl Writer {
             started = Instant::now(); // Waiting for room does not make the disk slow.
         }
         let took = started.elapsed();
-        if self.log.segment_id() != segment || waited && !self.log.lacks_spare() {
+        // A sync of a deleted file succeeds too. A new segment depends on the one before it.
+        let has_rolled = self.log.segment_id() != segment;
+        if has_rolled { self.log.check_files() } else { self.log.check_segment() }?;
+        if has_rolled || waited && !self.log.lacks_spare() {
             self.space_is_ample();
         }
         self.timers.mark_later(Instant::now());
@@ -243,6 +265,7 @@ impl Writer {
     /// Writes these entries again. The outer error ends the log; after the inner one, it goes on as
     /// it was.
     fn rewrite(&mut self, entries: &[Entry]) -> Result<Result<(), WalError>, WalError> {
+        self.log.check_segment()?; // As for a compaction.
         let damaged = std::mem::take(&mut self.damaged);
         match self.log.rewrite(entries) {
             Err(error @ (WalError::NoSpace { .. } | WalError::Refused { .. })) => {
@@ -267,6 +290,7 @@ impl Writer {
 
     /// Does the work that is due besides the jobs.
     fn do_chores(&mut self) -> Result<(), WalError> {
+        self.check_files_if_due()?;
         self.take_findings()?;
         let now = Instant::now();
         // On a full disk the remaining room is for votes.

@@ -6,6 +6,7 @@ mod foretell;
 mod inspect;
 mod limping;
 mod losses;
+mod missing;
 mod repair;
 mod reports;
 mod two_damages;

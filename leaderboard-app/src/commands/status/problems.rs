@@ -27,7 +27,10 @@ pub(super) fn problems(views: &[&ClusterView], before: &[&ClusterView]) -> Vec<F
     let Some(reference) = reference(views) else { return Vec::new() };
     let lasts = |text| Finding { text, may_pass: false };
     let passes = |text| Finding { text, may_pass: true };
-    let mut found = Vec::new();
+    let mut found: Vec<_> = views.iter().filter_map(|view| missing_log(view)).map(lasts).collect();
+    // Such a node has no leader and stands still, which needs no further words.
+    let views: Vec<_> = views.iter().copied().filter(|it| it.missing_log().is_none()).collect();
+    let views = &views[..];
     match clusters(views) {
         Some(text) => found.push(passes(text)),
         None => {
@@ -141,6 +144,15 @@ fn stands_still(
              snapshot or starts with many scores, wait"
         )
     })
+}
+
+fn missing_log(view: &ClusterView) -> Option<String> {
+    Some(format!(
+        "the log of node {} is missing: {} or its directory was deleted, moved or replaced, and the \
+         node acknowledges nothing. Run `leaderboard backup save FILE` before you stop any node",
+        view.node,
+        view.missing_log()?.file
+    ))
 }
 
 fn disk(view: &ClusterView) -> Option<String> {

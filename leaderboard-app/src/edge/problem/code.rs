@@ -66,6 +66,7 @@ pub(crate) enum Code {
     NoNodeReachable,
     Overloaded,
     DiskFull,
+    LogMissing,
     ShuttingDown,
     NotAMember,
     NotTheLeader,
@@ -76,7 +77,7 @@ pub(crate) enum Code {
 }
 
 /// The status, word and title of each code, in the order of the codes.
-const TABLE: [(Code, StatusCode, &str, &str); 64] = [
+const TABLE: [(Code, StatusCode, &str, &str); 65] = [
     (Code::MalformedRequest, S::BAD_REQUEST, "malformed_request", "The request is malformed"),
     (Code::MalformedJson, S::BAD_REQUEST, "malformed_json", "The body is not JSON"),
     (
@@ -199,6 +200,7 @@ const TABLE: [(Code, StatusCode, &str, &str); 64] = [
     (Code::NoNodeReachable, S::SERVICE_UNAVAILABLE, "no_node_reachable", "No node can be reached"),
     (Code::Overloaded, S::SERVICE_UNAVAILABLE, "overloaded", "The node is overloaded"),
     (Code::DiskFull, S::SERVICE_UNAVAILABLE, "disk_full", "The leader's disk is full"),
+    (Code::LogMissing, S::SERVICE_UNAVAILABLE, "log_missing", "This node's log files are missing"),
     (Code::ShuttingDown, S::SERVICE_UNAVAILABLE, "shutting_down", "This node is stopping"),
     (
         Code::NotAMember,

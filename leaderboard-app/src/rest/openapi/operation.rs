@@ -95,6 +95,7 @@ impl<'d> Operation<'d> {
             Code::WrongType,
             Code::NoLeader,
             Code::Overloaded,
+            Code::LogMissing,
             Code::ShuttingDown,
             Code::DeadlinePassed,
         ])
@@ -120,6 +121,7 @@ impl<'d> Operation<'d> {
             Code::InvalidHeader,
             Code::NoLeader,
             Code::Overloaded,
+            Code::LogMissing,
             Code::ShuttingDown,
             Code::DeadlinePassed,
         ])
@@ -144,6 +146,7 @@ impl<'d> Operation<'d> {
             Code::NoLeader,
             Code::Overloaded,
             Code::DiskFull,
+            Code::LogMissing,
             Code::ShuttingDown,
             Code::LeaderChanged,
             Code::Interrupted,
@@ -160,6 +163,7 @@ impl<'d> Operation<'d> {
             Code::InvalidHeader,
             Code::NoLeader,
             Code::Overloaded,
+            Code::LogMissing,
             Code::ShuttingDown,
             Code::LeaderChanged,
             Code::Interrupted,

@@ -39,7 +39,10 @@ fn not_applied(why: &NotApplied) -> Outcome {
         NotApplied::TooLarge { bytes, max } => return Outcome::TooLarge(SizeLimit { bytes, max }),
         // A leader never returns these: it does not look for a leader, and the follower applies the
         // timeout.
-        NotApplied::NoLeader | NotApplied::NotAMember | NotApplied::Timeout => {
+        NotApplied::NoLeader
+        | NotApplied::NotAMember
+        | NotApplied::Timeout
+        | NotApplied::LogMissing => {
             return not_leader(None);
         }
     };

@@ -1,0 +1,105 @@
+//! Data directories that go missing under running nodes.
+
+use std::fs;
+
+use raft_grpc::{
+    Consistency, Fatal, GroupId, Host, NotApplied, RaftHandle, ReadError, RoleKind, WalError,
+};
+
+use crate::harness::{Cluster, Counter, PATIENCE, logs, number_command, wait_for};
+
+fn until_missed(node: &RaftHandle<Counter>) {
+    wait_for("the node to miss its log", || node.missing_log().map(drop));
+}
+
+fn move_away(cluster: &Cluster, number: usize) {
+    let dir = &cluster.configs[number - 1].data_dir;
+    fs::rename(dir, dir.with_extension("old")).expect("it is there");
+}
+
+#[test]
+fn leader_without_directory_refuses_and_the_others_go_on() {
+    let mut cluster = Cluster::started(3);
+    cluster.propose(1, 5).unwrap();
+    let leader = cluster.leader();
+    move_away(&cluster, leader);
+    let hit = cluster.take(leader);
+    until_missed(&hit.handle);
+    let survivor = cluster.leader();
+    assert_eq!(cluster.propose(survivor, 1), Ok(6));
+
+    let refused = cluster.block_on(hit.handle.propose(number_command(1)));
+    assert_eq!(refused, Err(NotApplied::LogMissing.into()));
+    let read = |consistency| cluster.block_on(hit.handle.query(consistency, |it| it.sum));
+    assert_eq!(read(Consistency::Linearizable), Err(ReadError::LogMissing));
+    assert_eq!(read(Consistency::Stale), Ok(5));
+    assert_eq!(hit.handle.status().raft.role, RoleKind::Follower);
+    assert!(logs::lines_with(&["ERROR", "acknowledges nothing more", "is missing"]) > 0);
+
+    cluster.block_on(hit.handle.shutdown());
+    let end = cluster.block_on(hit.life_end());
+    assert!(matches!(*end, Err(Fatal::Disk(WalError::Missing { .. }))), "{end:?}");
+}
+
+#[test]
+fn follower_without_directory_completes_no_majority() {
+    let mut cluster = Cluster::started(3);
+    cluster.propose(1, 5).unwrap();
+    cluster.kill(cluster.follower());
+    let (leader, follower) = (cluster.handle(cluster.leader()), cluster.follower());
+    move_away(&cluster, follower);
+    let patience = 4 * cluster.configs[0].election_timeout;
+    cluster.block_on(leader.propose_within(number_command(1), patience)).unwrap_err();
+    until_missed(&cluster.handle(follower));
+}
+
+#[test]
+fn only_node_without_directory_survives_a_snapshot() {
+    let cluster = Cluster::started(1);
+    cluster.propose(1, 5).unwrap();
+    move_away(&cluster, 1);
+    let node = cluster.handle(1);
+    cluster.block_on(node.snapshot(PATIENCE)).unwrap_err();
+    until_missed(&node);
+    assert_eq!(node.read_stale().sum, 5);
+}
+
+#[test]
+fn only_node_without_directory_keeps_the_commands_that_it_has_not_applied() {
+    let cluster = Cluster::started(1);
+    cluster.propose(1, 5).unwrap();
+    move_away(&cluster, 1);
+    let error = cluster.propose(1, 2).unwrap_err();
+    let node = cluster.handle(1);
+    let applied = node.read_stale().applied();
+    let commands = node.missing_log().unwrap().commands.iter();
+    let rest: Vec<_> = commands.filter(|it| it.position > applied).map(|it| &it.command).collect();
+    // The node may have missed its files before the command came.
+    let expected = if error.is_retry_safe() { None } else { Some(number_command(2)) };
+    assert_eq!(rest, Vec::from_iter(&expected));
+}
+
+#[test]
+fn host_without_directory_acknowledges_in_no_group() {
+    let cluster = Cluster::new(1);
+    let config = &cluster.configs[0];
+    cluster.block_on(async {
+        let host = Host::start(config.clone()).await.unwrap();
+        let mut groups = Vec::new();
+        for group in [0, 1].map(GroupId) {
+            let (node, task) = host.start_group(group, Counter::default()).await.unwrap();
+            node.propose(number_command(5)).await.unwrap();
+            groups.push((node, task));
+        }
+        fs::rename(&config.data_dir, config.data_dir.with_extension("old")).unwrap();
+        for (node, _) in &groups {
+            node.propose(number_command(1)).await.unwrap_err();
+            assert!(node.missing_log().is_some());
+            assert_eq!(node.read_stale().sum, 5);
+        }
+        host.shutdown().await;
+        for (_, task) in groups {
+            assert!(matches!(task.wait().await, Err(Fatal::Disk(WalError::Missing { .. }))));
+        }
+    });
+}

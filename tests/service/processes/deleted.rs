@@ -1,0 +1,54 @@
+//! Data directories are deleted under running nodes.
+
+use std::fs::{self, File};
+use std::io::BufReader;
+use std::path::Path;
+
+use leaderboard_app_state::backup::Head;
+use leaderboard_app_state::snapshot;
+
+use crate::real::Result;
+use crate::real::client::{Client, Outcome, Vote};
+use crate::real::cluster::Cluster;
+use crate::real::polling::Polling;
+
+/// Node 1 loses its directory first, so it lacks later scores. It is the only node that the command
+/// is told of.
+pub(crate) async fn backup_after_all_directories_are_deleted_has_every_score(
+    cluster: &mut Cluster,
+    keep: &Path,
+) -> Result<()> {
+    let client = Client::new();
+    let vote =
+        |player: &str| Vote { player: player.to_owned(), score: 1, key: Some(player.into()) };
+    for (players, ids) in [(["a", "b"], &[1][..]), (["c", "d"], &[2, 3])] {
+        for player in players {
+            let polling = Polling::start();
+            while client.vote(cluster.address(), &vote(player)).await? != Outcome::Acknowledged {
+                polling.pause_or("no acknowledgement").await?;
+            }
+        }
+        for &id in ids {
+            fs::remove_dir_all(cluster.directory_of(id))?;
+        }
+        for &id in ids {
+            let (polling, address) = (Polling::start(), cluster.address_of(id));
+            while !client.text(address, "/readyz?level=stale").await?.contains("log_missing") {
+                polling.pause_or("the node does not miss its log").await?;
+            }
+            assert_eq!(client.vote(address, &vote("late")).await?, Outcome::NotApplied);
+            assert!(cluster.log_of(id)?.contains("save a backup"));
+        }
+        let status = cluster.command(&["status"], &[1, 2, 3]).await.expect_err("a log is missing");
+        assert!(status.to_string().contains("the log of node 1 is missing"), "{status}");
+    }
+    cluster.command(&["snapshot"], &[2]).await.expect_err("there is no directory");
+
+    let file = keep.join("last.backup");
+    cluster.command(&["backup", "save", &file.to_string_lossy()], &[1]).await?;
+    let mut saved = BufReader::new(File::open(file)?);
+    Head::read(&mut saved)?;
+    assert_eq!(snapshot::check(&mut saved)?.scores, 4);
+    assert_eq!(cluster.stop(1).await?, Some(4));
+    Ok(())
+}
