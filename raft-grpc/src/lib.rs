@@ -92,7 +92,7 @@
 //!
 //! | files | contents |
 //! |---|---|
-//! | `node.rs`, `handle.rs`, `requests.rs`, `local.rs`, `backup.rs`, `config.rs`, `error.rs` | the public API: start a node, send requests, shut down |
+//! | `node.rs`, `handle.rs`, `requests.rs`, `local.rs`, `backup.rs`, `rescue.rs`, `config.rs`, `error.rs` | the public API: start a node, send requests, shut down |
 //! | `driver.rs`, `driver/` | the event loop that owns the node (begin here), the state machine's thread, snapshots |
 //! | `inbox.rs`, `inbox/` | the driver's queues, and the requests that wait in them |
 //! | `links/` | connections to the other nodes: outgoing, incoming, handshake, wire format |
@@ -131,6 +131,7 @@ mod node;
 mod orders;
 mod queue;
 mod requests;
+mod rescue;
 mod saved_state;
 mod security;
 mod status;
@@ -159,7 +160,9 @@ pub use raft_core::{
 pub use raft_state_machine::{
     AppliedEntry, Capture, RESPONSE_BYTES_MAX, RestoreError, StateMachine, SyncState,
 };
+pub use raft_wal::inspect::Inspector;
 pub use raft_wal::{OpenError, SharedDiskStats, Space, WalError, WalStats};
+pub use rescue::{Backup, RescueError, rescue_backup};
 pub use security::{PeerSecurity, TlsFiles};
 pub use status::{LogStatus, NodeStatus};
 pub use telemetry::events::{Events, NodeEvent};

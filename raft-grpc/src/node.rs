@@ -17,7 +17,7 @@ use tracing::{Instrument as _, Span};
 
 use crate::clock::{Clock, wall_clock};
 use crate::config::NodeConfig;
-use crate::driver::apply::{Applier, ApplyQueue, Machine, check_log, restore};
+use crate::driver::apply::{Applier, ApplyQueue, Machine};
 use crate::driver::snapshots::Snapshots;
 use crate::driver::{Driver, DriverState, EventLogger, Founding};
 use crate::error::ConfigError;
@@ -376,22 +376,13 @@ async fn from_snapshot<S: StateMachine>(
     store: SnapshotStore,
     snapshot: Option<Snapshot>,
 ) -> Result<Machine<S>, StartError> {
-    let saved = state.saved();
-    if let Some(snapshot) = snapshot.as_ref().filter(|it| it.index() <= saved.index) {
-        check_log(snapshot.base.position, saved).map_err(StartError::State)?;
-    }
-    let Some(snapshot) = snapshot.filter(|snapshot| snapshot.index() > saved.index) else {
-        return Ok(Machine { state, applied: saved });
-    };
-    let applied = snapshot.base.position;
-    let restored =
-        tokio::task::spawn_blocking(move || restore(&state, &store, &snapshot, None)).await;
-    let restored = restored.map_err(|error| StartError::Thread(std::io::Error::other(error)))?;
-    let state = restored.map_err(|fatal| match fatal {
+    let start = move || Machine::start(state, &store, snapshot.as_ref());
+    let started = tokio::task::spawn_blocking(start).await;
+    let started = started.map_err(|error| StartError::Thread(std::io::Error::other(error)))?;
+    started.map_err(|fatal| match fatal {
         Fatal::State(error) => StartError::State(error),
         other => StartError::Snapshot(other),
-    })?;
-    Ok(Machine { state, applied })
+    })
 }
 
 fn newest(configurations: &[(LogIndex, Membership)]) -> &Membership {

@@ -6,13 +6,12 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
-use leaderboard_app_state::backup::{self as backup_file, Head};
+use leaderboard_app_state::backup::Head;
 use leaderboard_app_state::leaderboard::Leaderboard;
 use leaderboard_app_state::snapshot::{self, Contents};
-use raft_core::Payload;
-use raft_grpc::{AppliedEntry, LogPosition, NodeConfig, NodeId, StateMachine as _, restore_backup};
-use raft_wal::inspect::{Inspector, Recovered};
-use raft_wal::{OpenError, OpenErrorKind};
+use raft_grpc::{
+    Backup, Inspector, NodeConfig, NodeId, RescueError, rescue_backup, restore_backup,
+};
 
 use super::client::Client;
 use super::download::{NewFile, download, failure, pour};
@@ -187,56 +186,28 @@ fn verify(file: &Path) -> Result<String, Failure> {
     ))
 }
 
-/// Writes a backup of what a stopped node has on its disk: its last snapshot, and its whole log after
-/// that. Nobody is left to say which of the last entries were committed.
+/// Writes a backup of what a stopped node has on its disk.
 fn rescue(dir: &Path, to: &Path) -> Result<(), Failure> {
-    let refused = |error: OpenError| {
-        let exit_code = match error.kind() {
-            OpenErrorKind::SafetyRefusal => REFUSED_FOR_SAFETY,
-            OpenErrorKind::DiskFailure => DISK_FAILURE,
+    let read = || {
+        let inspector = Inspector::open(dir)?;
+        let bar = progress::of_bytes("reading", inspector.bytes().ok());
+        rescue_backup(inspector.watched_by(move |bytes| bar.inc(bytes)), Leaderboard::default())
+    };
+    let Backup { cluster, position, timestamp, state, lost, .. } = read().map_err(|error| {
+        let exit_code = match &error {
+            RescueError::Log(error) if error.is_safety_refusal() => REFUSED_FOR_SAFETY,
+            RescueError::Log(error) if error.is_disk_failure() => DISK_FAILURE,
             _ => FAILED,
         };
         Failure { exit_code, message: format!("{}: {error}", dir.display()) }
-    };
-    let of_dir = |why: &str| failure(dir, &io::Error::other(why));
-    let inspector = Inspector::open(dir).map_err(refused)?;
-    let bar = progress::of_bytes("reading", inspector.bytes().ok());
-    let read = bar.clone();
-    let recovered = inspector.watched_by(move |bytes| read.inc(bytes)).recover();
-    let recovered = recovered.map_err(refused)?.ok_or_else(|| of_dir("there is no log in it"))?;
-    let Recovered { identity, restored, snapshots, .. } = recovered;
-    let (mut state, mut position) = (Leaderboard::default(), LogPosition::ZERO);
-    if let Some(snapshot) = &restored.snapshot {
-        let content = snapshots.open(snapshot.id()).map_err(|error| of_dir(&error.to_string()))?;
-        let mut content = content.ok_or_else(|| of_dir("its snapshot is damaged"))?;
-        state = state.restore(&mut content).map_err(|error| of_dir(&error.to_string()))?;
-        position = snapshot.base.position;
+    })?;
+    if let Some(lost) = lost {
+        tell(&format!("its disk has lost entries, up to {lost}: another node may have them"));
     }
-    let contained = position.index;
-    let latest = restored.snapshot.as_ref().map(|snapshot| snapshot.base.timestamp);
-    for entry in restored.entries.into_iter().filter(|entry| entry.index > contained) {
-        position = entry.position();
-        let Payload::Command(command) = entry.payload else { continue };
-        if !Leaderboard::knows(&command) {
-            return Err(of_dir("a newer version wrote its log: use that version"));
-        }
-        state.apply(&AppliedEntry::new(position, entry.timestamp, command));
-    }
-    bar.finish_and_clear();
-    if restored.lost > position {
-        tell(&format!(
-            "its disk has lost entries, up to {}: another node may have them",
-            restored.lost
-        ));
-    }
-    let head = Head {
-        cluster: identity.cluster,
-        position,
-        taken: state.latest().max(latest.unwrap_or_default()),
-    };
     let write = || {
         let mut file = BufWriter::new(File::create(to)?);
-        backup_file::write(&head, &state.capture(), &mut file)?;
+        Head { cluster, position, taken: timestamp }.write(&mut file)?;
+        state.write(&mut file)?;
         file.into_inner().map_err(io::IntoInnerError::into_error)?.sync_all()
     };
     write().map_err(|error| failure(to, &error))

@@ -53,6 +53,14 @@ impl Head {
         bytes
     }
 
+    /// Writes the head, which the snapshot must follow.
+    ///
+    /// # Errors
+    /// The errors of `to`.
+    pub fn write(&self, to: &mut dyn Write) -> io::Result<()> {
+        to.write_all(&self.encode())
+    }
+
     /// Reads the head, and leaves `from` at the snapshot.
     ///
     /// # Errors
@@ -93,7 +101,7 @@ impl Head {
 
 /// Writes a backup of a captured state.
 pub fn write(head: &Head, state: &Captured, to: &mut dyn Write) -> io::Result<()> {
-    to.write_all(&head.encode())?;
+    head.write(to)?;
     state.write(to)
 }
 

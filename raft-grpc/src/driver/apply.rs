@@ -38,6 +38,32 @@ pub(crate) struct Machine<S> {
     pub(crate) applied: LogPosition,
 }
 
+impl<S: StateMachine> Machine<S> {
+    /// Restores the snapshot that a log starts from, unless the state machine has it on its own
+    /// disk. Blocks.
+    pub(crate) fn start(
+        state: S,
+        store: &SnapshotStore,
+        snapshot: Option<&Snapshot>,
+    ) -> Result<Self, Fatal> {
+        let saved = state.saved();
+        let Some(snapshot) = snapshot else { return Ok(Self { state, applied: saved }) };
+        let applied = snapshot.base.position;
+        if applied.index > saved.index {
+            return Ok(Self { state: restore(&state, store, snapshot, None)?, applied });
+        }
+        check_log(applied, saved).map_err(Fatal::State)?;
+        Ok(Self { state, applied: saved })
+    }
+
+    /// Applies those of these entries that the state does not reflect yet. Blocks.
+    pub(crate) fn replay(self, entries: Vec<Entry>) -> Result<Self, Fatal> {
+        let (machine, batch) = (RwLock::new(self), Batch { entries, waiters: VecDeque::new() });
+        apply_batch(&machine, batch, &watch::Sender::default())?;
+        Ok(machine.into_inner().unwrap_or_else(PoisonError::into_inner))
+    }
+}
+
 /// Committed entries and the callers that wait for some of them, in log order.
 struct Batch {
     entries: Vec<Entry>,
@@ -278,7 +304,7 @@ impl<S: StateMachine> Applier<S> {
 }
 
 /// Restores the state from a snapshot in the store. Fails if `stopping` is set meanwhile.
-pub(crate) fn restore<S: StateMachine>(
+fn restore<S: StateMachine>(
     state: &S,
     store: &SnapshotStore,
     snapshot: &Snapshot,
@@ -376,7 +402,7 @@ fn apply_locked<S: StateMachine>(
 }
 
 /// Checks that the state on disk, as of `saved`, can be from the log with this earlier entry.
-pub(crate) fn check_log(entry: LogPosition, saved: LogPosition) -> io::Result<()> {
+fn check_log(entry: LogPosition, saved: LogPosition) -> io::Result<()> {
     if entry.index < saved.index && entry.term <= saved.term || entry == saved {
         return Ok(());
     }

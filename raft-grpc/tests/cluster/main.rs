@@ -10,6 +10,7 @@ mod missing_log;
 mod network;
 mod released;
 mod removal;
+mod rescue;
 mod safety;
 mod saved_state;
 mod shutdown;

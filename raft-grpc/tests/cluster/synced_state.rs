@@ -5,9 +5,11 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use raft_grpc::{
-    AppliedEntry, Capture, Consistency, LocalCluster, LogIndex, LogPosition, NodeConfig, NodeId,
-    NodeStatus, RaftHandle, RestoreError, StateMachine, SyncState, Term,
+    AppliedEntry, Capture, Consistency, Inspector, LocalCluster, LogIndex, LogPosition, NodeConfig,
+    NodeId, NodeStatus, RaftHandle, RestoreError, StateMachine, SyncState, Term, rescue_backup,
 };
+
+use crate::harness::{Cluster, Running};
 
 const MINUTE: Duration = Duration::from_secs(60);
 const COPY_BYTES: usize = 8 << 20;
@@ -236,4 +238,40 @@ async fn a_node_does_not_start_without_the_files_of_its_state() {
     add_100(&cluster.node(n1)).await;
     assert_eq!((sum.files().sum, sum.files().restores), (200, 0));
     cluster.shutdown().await.unwrap();
+}
+
+/// A stopped only voter, whose log begins with a marker, and its files after the marker and at the end.
+fn stopped_alone() -> (Cluster, [Files; 2]) {
+    let cluster = Cluster::new(1);
+    let sum = Sum::default();
+    let node = Running::start(cluster.configs[0].clone(), sum.clone()).expect("it starts");
+    cluster.block_on(add_100(&node.handle));
+    cluster.block_on(node.handle.snapshot(MINUTE)).expect("there is room");
+    let at_marker = sum.files();
+    for _ in 0..3 {
+        cluster.block_on(add_100(&node.handle));
+    }
+    cluster.block_on(node.handle.shutdown());
+    (cluster, [at_marker, sum.files()])
+}
+
+impl From<Files> for Sum {
+    fn from(files: Files) -> Self {
+        Self { files: Arc::new(Mutex::new(files)), batch: 0 }
+    }
+}
+
+#[test]
+fn rescue_with_state_on_disk_applies_each_command_once() {
+    let (cluster, files) = stopped_alone();
+    let directory = || Inspector::open(&cluster.configs[0].data_dir).unwrap();
+    for found in files {
+        let backup = rescue_backup(directory(), Sum::from(found)).unwrap();
+        assert_eq!(backup.position, files[1].saved);
+        let mut bytes = Vec::new();
+        backup.state.write(&mut bytes).unwrap();
+        assert_eq!(Sum::default().restore(&mut &bytes[..]).unwrap().files().sum, 400);
+    }
+    let error = rescue_backup(directory(), Sum::default()).unwrap_err();
+    assert!(error.to_string().contains("where the log begins"), "{error}");
 }

@@ -1,0 +1,84 @@
+//! A backup from the directory of a stopped node, for a cluster that has lost its majority.
+
+use std::fmt;
+
+use raft_core::{LogPosition, Restored, Timestamp};
+use raft_state_machine::{Capture, StateMachine};
+use raft_wal::OpenError;
+use raft_wal::inspect::{Inspector, Recovered};
+
+use crate::clock::wall_clock;
+use crate::driver::apply::Machine;
+use crate::error::Fatal;
+
+/// A state, with what [`restore_backup`](crate::restore_backup) needs to know about it.
+#[non_exhaustive]
+pub struct Backup {
+    /// The name of the cluster that it comes from.
+    pub cluster: String,
+    /// The last entry that the state reflects.
+    pub position: LogPosition,
+    /// Not earlier than the timestamp of any entry that the state reflects.
+    pub timestamp: Timestamp,
+    /// Writes the bytes of the snapshot.
+    pub state: Capture,
+    /// If the node's disk had lost later entries, the last of them. Another node may have them.
+    pub lost: Option<LogPosition>,
+}
+
+impl fmt::Debug for Backup {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { cluster, position, .. } = self;
+        write!(f, "Backup({cluster:?} as of {position})")
+    }
+}
+
+/// Why [`rescue_backup`] made no backup.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum RescueError {
+    /// The log cannot be read, or a start would be refused.
+    #[error(transparent)]
+    Log(#[from] OpenError),
+    /// The directory has no log.
+    #[error("there is no log in it")]
+    NoLog,
+    /// The state machine cannot follow the log, for a reason that would stop a node.
+    #[error(transparent)]
+    Replay(#[from] Fatal),
+}
+
+/// Makes a backup of all that a stopped node has: its snapshot and its whole log, committed or not,
+/// because without a majority no node can tell. Blocks the thread.
+///
+/// `directory` is [`Inspector::open`] of the node's data directory, which stays unchanged. `machine`
+/// is the state machine as [`start`](crate::start) would get it. **If it keeps its state on disk,
+/// give it a copy of its files**, or never start the node again: it applies entries that may never
+/// have been committed.
+///
+/// Of several nodes, the backup with the greatest [`position`](Backup::position) is the most
+/// complete (§5.4.1).
+///
+/// # Errors
+/// If a node would not start with this directory and this state machine.
+pub fn rescue_backup<S: StateMachine>(
+    directory: Inspector,
+    machine: S,
+) -> Result<Backup, RescueError> {
+    let Recovered { identity, restored, snapshots, .. } =
+        directory.recover()?.ok_or(RescueError::NoLog)?;
+    let Restored { base, entries, snapshot, lost, .. } = restored;
+    let (last, latest) =
+        entries.last().map_or((base.position, base.timestamp), |it| (it.position(), it.timestamp));
+    let machine = Machine::start(machine, &snapshots, snapshot.as_ref())?;
+    let Machine { state, applied: position } = machine.replay(entries)?;
+    // The files of the state machine may be ahead of the log, and have no timestamps.
+    let timestamp = if position > last { latest.max(wall_clock()) } else { latest };
+    let capture = state.snapshot();
+    let state = Capture::new(move |to| {
+        let _open = state; // The capture may read its files.
+        capture.write(to)
+    });
+    let lost = (lost > position).then_some(lost);
+    Ok(Backup { cluster: identity.cluster, position, timestamp, state, lost })
+}
