@@ -104,7 +104,8 @@ pub struct NodeConfig {
     pub scrub_interval: Duration,
     /// Lets a node start that is the only voter and whose log is damaged. Without this it refuses,
     /// because no other node has the lost entries. With this it keeps the entries before the
-    /// damage, and sets the damaged files aside.
+    /// damage, and sets the damaged files aside. If the state machine has
+    /// [saved](crate::StateMachine::saved) a later state, the log begins again there.
     pub accept_data_loss: bool,
 }
 

@@ -17,6 +17,7 @@ use crate::error::StartError;
 use crate::handle::RaftHandle;
 use crate::links::network::{Network, listen};
 use crate::node::{NodeTask, Recovered, StopTokens, check, configured_members, introduce};
+use crate::saved_state::SavedState;
 
 /// How long a restarted group waits until its last run has released its files.
 const LAST_LIFE_MAX: Duration = Duration::from_secs(5);
@@ -144,10 +145,11 @@ impl Host {
         machine: S,
     ) -> Result<(RaftHandle<S>, NodeTask), StartError> {
         let disk = self.disk_of(group).await?;
-        let open = move |config: WalConfig, done| Wal::open_on(disk, config, done);
+        let open = move |config: WalConfig, done| Wal::open_on(Arc::clone(&disk), config, done);
+        let (machine, saved) = SavedState::read(machine, self.config.accept_data_loss).await?;
         let host = self.network.identity.directory();
         let recovered =
-            Recovered::open(&self.config, group, stop_tokens, Box::new(open), host).await;
+            Recovered::open(&self.config, group, stop_tokens, Box::new(open), saved, host).await;
         let recovered = recovered.inspect_err(|error| {
             tracing::error!(node = %self.config.id, group = group.0, "cannot start a group: {error}");
         })?;

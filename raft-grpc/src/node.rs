@@ -33,6 +33,7 @@ use crate::links::handshake::random;
 use crate::links::network::{Network, listen};
 use crate::orders::Orders;
 use crate::requests::Requests;
+use crate::saved_state::SavedState;
 use crate::security::Security;
 use crate::status::{Published, Publisher};
 use crate::telemetry::meters::{RequestMeters, apply_seconds};
@@ -86,8 +87,7 @@ pub async fn start_on<S: StateMachine>(
 }
 
 /// Opens a log: on the file system, or in tests on a simulated disk that fails.
-pub(crate) type OpenLog =
-    Box<dyn FnOnce(WalConfig, OnCompletion) -> Result<Opened, OpenError> + Send>;
+pub(crate) type OpenLog = Box<dyn Fn(WalConfig, OnCompletion) -> Result<Opened, OpenError> + Send>;
 
 /// The callback of the log's thread.
 type OnCompletion = Box<dyn FnMut(Completion) + Send>;
@@ -99,7 +99,9 @@ async fn launch<S: StateMachine>(
     open: OpenLog,
 ) -> Result<(RaftHandle<S>, NodeTask), StartError> {
     let security = check(&mut config, bound.as_ref())?;
-    let recovered = Recovered::open(&config, GroupId(0), StopTokens::default(), open, None).await?;
+    let (machine, saved) = SavedState::read(machine, config.accept_data_loss).await?;
+    let recovered =
+        Recovered::open(&config, GroupId(0), StopTokens::default(), open, saved, None).await?;
     let (local_addr, listener) = listen(&config, bound)?;
     let stages = recovered.start_stages(&config, machine).await?;
 
@@ -152,12 +154,13 @@ impl Recovered {
         group: GroupId,
         stop_tokens: StopTokens,
         open: OpenLog,
+        saved: SavedState,
         host: Option<DirectoryId>,
     ) -> Result<Self, StartError> {
         let clock = Clock::start();
         let (applied, watch_applied) = watch::channel(LogIndex::default());
         let (senders, inbox) = inbox(watch_applied, stop_tokens.draining.clone());
-        let opened = open_log(config, group, open, senders.completions.clone()).await?;
+        let opened = open_log(config, group, open, saved, senders.completions.clone()).await?;
         let Opened { wal, restored, identity, report } = opened;
         let dir = config.data_dir.display();
         tracing::info!(node = %config.id, group = group.0, %dir, "recovered: {report:?}");
@@ -206,12 +209,6 @@ impl Recovered {
         machine: S,
     ) -> Result<Stages<S>, StartError> {
         let (store, snapshot) = (self.wal.snapshots(), self.snapshot.clone());
-        let saved = machine.saved();
-        if self.is_empty && saved != LogPosition::ZERO {
-            let why = "the log is new, and they belong to another log, or the power failed before the log was \
-                       written; delete them";
-            return Err(StartError::State(std::io::Error::other(why)));
-        }
         Stages::start(config, machine, store, snapshot, self.applied.clone(), &self.senders.news)
             .await
     }
@@ -419,6 +416,7 @@ async fn open_log(
     config: &NodeConfig,
     group: GroupId,
     open: OpenLog,
+    saved: SavedState,
     completions: mpsc::Sender<Completion>,
 ) -> Result<Opened, StartError> {
     let membership = configured_members(config)?;
@@ -428,14 +426,16 @@ async fn open_log(
     wal.scrub_interval = config.scrub_interval;
     wal.accept_data_loss = config.accept_data_loss;
     wal.first_incarnation = Incarnation(wall_clock().0 / 1000);
-    let on_completion = Box::new(move |completion| {
+    let open = move || {
+        let completions = completions.clone();
         // Waits while the queue is full. Fails only if the driver has ended, and then the
         // completion is not needed.
-        let _ = completions.blocking_send(completion);
-    });
-    let opened = tokio::task::spawn_blocking(move || open(wal, on_completion)).await;
-    let opened = opened.map_err(|error| StartError::Thread(std::io::Error::other(error)))?;
-    Ok(opened?)
+        let on_completion = move |completion| drop(completions.blocking_send(completion));
+        Ok(open(wal.clone(), Box::new(on_completion))?)
+    };
+    let node = config.id;
+    let opened = tokio::task::spawn_blocking(move || saved.open_log(node, open)).await;
+    opened.map_err(|error| StartError::Thread(std::io::Error::other(error)))?
 }
 
 /// The parts of a node that must be stopped in order.

@@ -308,7 +308,8 @@ impl CutJob {
     fn run(self) -> Result<Option<Snapshot>, Fatal> {
         let Self { id, store, base, capture, wants_copy, cancelled } = self;
         let (started, position) = (Instant::now(), base.position);
-        let (capture, has_state) = capture.sync(position.index, wants_copy)?;
+        let (capture, has_state) =
+            capture.sync(position.index, wants_copy).map_err(Fatal::State)?;
         let written = store.create(base).and_then(|writer| {
             let worked_since = Instant::now();
             let (failed, start) = (None, Vec::new());

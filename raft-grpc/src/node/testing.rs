@@ -77,7 +77,9 @@ async fn start_with(
     listener: TcpListener,
     disk: Arc<dyn Disk>,
 ) -> (RaftHandle<Count>, NodeTask) {
-    let open = move |config: WalConfig, on_completion| Wal::open_on(disk, config, on_completion);
+    let open = move |config: WalConfig, on_completion| {
+        Wal::open_on(Arc::clone(&disk), config, on_completion)
+    };
     launch(config, Some(listener), Count(0), Box::new(open)).await.expect("it starts")
 }
 

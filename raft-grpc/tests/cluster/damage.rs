@@ -9,7 +9,7 @@ use crate::harness::{Cluster, Counter, Running, number_command, wait_for};
 use raft_grpc::{NotApplied, StartError};
 
 /// The segment files of a node, in order.
-fn segments(cluster: &Cluster, number: usize) -> Vec<PathBuf> {
+pub(crate) fn segments(cluster: &Cluster, number: usize) -> Vec<PathBuf> {
     let files = fs::read_dir(&cluster.configs[number - 1].data_dir).expect("it has a directory");
     let files = files.map(|file| file.expect("a file").path());
     let is_segment = |path: &PathBuf| {

@@ -1,5 +1,6 @@
 //! State machines that sync their state instead of copying it into each snapshot.
 
+use std::os::unix::fs::FileExt as _;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
@@ -274,4 +275,30 @@ fn rescue_with_state_on_disk_applies_each_command_once() {
     }
     let error = rescue_backup(directory(), Sum::default()).unwrap_err();
     assert!(error.to_string().contains("where the log begins"), "{error}");
+}
+
+#[test]
+fn only_voter_with_state_ahead_of_damaged_log_goes_on_if_loss_is_accepted() {
+    let (mut cluster, [_, whole]) = stopped_alone();
+    let segment = crate::damage::segments(&cluster, 1).pop().unwrap();
+    let segment = std::fs::OpenOptions::new().write(true).open(segment).unwrap();
+    // After the marker, which is at a quarter of the commands.
+    segment.write_all_at(&[0x55; 4], 250 << 10).unwrap();
+    let sum = Sum::from(whole);
+    Running::start(cluster.configs[0].clone(), sum.clone()).map(drop).unwrap_err();
+
+    // A start without the files repairs the log, and gets no further.
+    cluster.configs[0].accept_data_loss = true;
+    Running::start(cluster.configs[0].clone(), Sum::default()).map(drop).unwrap_err();
+    cluster.configs[0].accept_data_loss = false;
+    let error = Running::start(cluster.configs[0].clone(), sum.clone()).map(drop).unwrap_err();
+    assert!(error.is_safety_refusal() && error.to_string().contains("ahead of the log"), "{error}");
+
+    for (accepts, expected) in [(true, 500), (false, 600)] {
+        cluster.configs[0].accept_data_loss = accepts;
+        let node = Running::start(cluster.configs[0].clone(), sum.clone()).unwrap();
+        cluster.block_on(add_100(&node.handle));
+        assert_eq!((sum.files().sum, sum.files().copies), (expected, 0));
+        cluster.block_on(node.handle.shutdown());
+    }
 }
