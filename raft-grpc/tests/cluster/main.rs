@@ -16,5 +16,6 @@ mod saved_state;
 mod shutdown;
 mod snapshots;
 mod synced_state;
+mod synced_storm;
 mod three_nodes;
 mod tools;
