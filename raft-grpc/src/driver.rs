@@ -328,6 +328,7 @@ impl Driver {
             self.state.changes.settle(outcome);
         }
         self.snapshots.hand_on(chunks, incoming);
+        self.apply.follow_cluster(&self.node);
         if let Some(snapshot) = restore.take() {
             self.apply.restore(snapshot, self.wal.snapshots().clone());
         }

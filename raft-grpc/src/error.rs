@@ -190,7 +190,7 @@ pub enum StartError {
     #[error("{0}; run the version of this program that wrote it, or a newer one")]
     Snapshot(Fatal),
     /// The files of a state machine that [saves](crate::StateMachine::saved) its state are missing, too
-    /// old, or from another log.
+    /// old, or from another log or [cluster](crate::StateMachine::saved_cluster).
     #[error("the state machine's own files: {0}")]
     State(#[source] std::io::Error),
     /// The Raft port cannot be bound.

@@ -160,7 +160,8 @@ impl Recovered {
         let clock = Clock::start();
         let (applied, watch_applied) = watch::channel(LogIndex::default());
         let (senders, inbox) = inbox(watch_applied, stop_tokens.draining.clone());
-        let opened = open_log(config, group, open, saved, senders.completions.clone()).await?;
+        let opened =
+            open_log(config, group, open, saved, host, senders.completions.clone()).await?;
         let Opened { wal, restored, identity, report } = opened;
         let dir = config.data_dir.display();
         tracing::info!(node = %config.id, group = group.0, %dir, "recovered: {report:?}");
@@ -417,6 +418,7 @@ async fn open_log(
     group: GroupId,
     open: OpenLog,
     saved: SavedState,
+    host: Option<DirectoryId>,
     completions: mpsc::Sender<Completion>,
 ) -> Result<Opened, StartError> {
     let membership = configured_members(config)?;
@@ -434,7 +436,7 @@ async fn open_log(
         Ok(open(wal.clone(), Box::new(on_completion))?)
     };
     let node = config.id;
-    let opened = tokio::task::spawn_blocking(move || saved.open_log(node, open)).await;
+    let opened = tokio::task::spawn_blocking(move || saved.open_log(node, host, open)).await;
     opened.map_err(|error| StartError::Thread(std::io::Error::other(error)))?
 }
 

@@ -8,7 +8,9 @@
 use std::io;
 use std::sync::LazyLock;
 
-use raft_core::{LogBase, LogIndex, LogPosition, NodeId, Restored, SnapshotId};
+use raft_core::{
+    DirectoryId, LogBase, LogIndex, LogPosition, Membership, NodeId, Restored, SnapshotId,
+};
 use raft_state_machine::{Capture, StateMachine, SyncState};
 use raft_wal::{OpenError, Opened};
 
@@ -63,6 +65,7 @@ pub(crate) fn check_content(id: SnapshotId) -> Result<(), Fatal> {
 /// The files of a state machine, as a start finds them.
 pub(crate) struct SavedState {
     position: LogPosition,
+    cluster: Option<DirectoryId>,
     /// The state, if the operator accepts that it replaces lost entries.
     replacement: Option<Captured>,
 }
@@ -75,21 +78,26 @@ impl SavedState {
     ) -> Result<(S, Self), StartError> {
         let read = tokio::task::spawn_blocking(move || {
             let position = state.saved();
+            let cluster = state.saved_cluster().map_err(StartError::State)?;
             let may_replace = accept_data_loss && position != LogPosition::ZERO;
             let replacement = may_replace.then(|| Captured::of(&state));
-            Ok((state, Self { position, replacement }))
+            Ok((state, Self { position, cluster, replacement }))
         });
         read.await.map_err(|error| StartError::Thread(io::Error::other(error)))?
     }
 
-    /// Opens the log of `node`, so that it can continue this state. Blocks.
+    /// Opens the log of `node`, so that it can continue this state. `host` is the id of its directory
+    /// if that has several logs. Blocks.
     pub(crate) fn open_log(
         self,
         node: NodeId,
+        host: Option<DirectoryId>,
         mut open: impl FnMut() -> Result<Opened, StartError>,
     ) -> Result<Opened, StartError> {
         let refuse = |why: &str| Err(StartError::State(io::Error::other(why)));
         let opened = open()?;
+        let directory = host.or(DirectoryId::new(opened.identity.incarnation));
+        self.check_cluster(node, directory, &opened.restored).map_err(StartError::State)?;
         let Some(base) = self.beyond_log(node, &opened.restored) else {
             if opened.restored.is_new() && self.position != LogPosition::ZERO {
                 return refuse(
@@ -113,6 +121,22 @@ impl SavedState {
         open()
     }
 
+    /// Files get an id only when their log has it durably, so the log decides, whether or not the node
+    /// knows yet that the id is committed.
+    fn check_cluster(
+        &self,
+        node: NodeId,
+        directory: Option<DirectoryId>,
+        log: &Restored,
+    ) -> io::Result<()> {
+        let Some((_, members)) = log.configurations().pop() else { return Ok(()) };
+        let own = members.cluster().or(directory.filter(|_| is_only_voter(&members, node)));
+        if own.is_none() && log.lost != LogPosition::ZERO {
+            return Ok(()); // The id is among the lost entries, and is compared when it comes back.
+        }
+        check_cluster(self.cluster, own)
+    }
+
     /// The base of a log that continues this state, if the log of an only voter has lost entries that
     /// the state reflects. Any other node gets them from the leader.
     fn beyond_log(&self, node: NodeId, log: &Restored) -> Option<LogBase> {
@@ -120,7 +144,7 @@ impl SavedState {
         let at_base = (log.base.position, log.base.timestamp);
         let (last, latest) = log.entries.last().map_or(at_base, |it| (it.position(), it.timestamp));
         let position = self.position;
-        let is_alone = membership.voters() == [node] && !membership.is_joint();
+        let is_alone = is_only_voter(&membership, node);
         let continues = position.index > last.index
             && (last.term..=log.hard_state.term).contains(&position.term);
         // The timestamps of the lost entries are unknown, but not in the future.
@@ -132,6 +156,24 @@ impl SavedState {
             membership_index,
         })
     }
+}
+
+fn is_only_voter(members: &Membership, node: NodeId) -> bool {
+    members.voters() == [node] && !members.is_joint()
+}
+
+/// Refuses files that have `saved` another id than that of the log. Files without one are adopted.
+pub(crate) fn check_cluster(
+    saved: Option<DirectoryId>,
+    own: Option<DirectoryId>,
+) -> io::Result<()> {
+    let Some(saved) = saved.filter(|saved| Some(*saved) != own) else { return Ok(()) };
+    let own = own.map_or("no cluster id yet".to_owned(), |own| format!("the id {own}"));
+    Err(io::Error::other(format!(
+        "they belong to another cluster, with the id {saved}, and this node's log has {own}; put \
+         this node's own files in their place, or move them away if the node is new or restored \
+         from a backup, or replace this node by a new one"
+    )))
 }
 
 fn store_snapshot(log: &Opened, base: LogBase, state: Captured) -> Result<(), StartError> {

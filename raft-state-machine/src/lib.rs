@@ -6,7 +6,7 @@
 use std::io;
 
 use bytes::Bytes;
-pub use raft_core::{LogIndex, LogPosition, Term, Timestamp};
+pub use raft_core::{DirectoryId, LogIndex, LogPosition, Term, Timestamp};
 
 /// The largest response that [`StateMachine::apply`] may return: 1 MiB.
 pub const RESPONSE_BYTES_MAX: usize = 1 << 20;
@@ -105,6 +105,30 @@ pub trait StateMachine: Send + Sync + Sized + 'static {
     /// directory of the node: they belong to its log.
     fn saved(&self) -> LogPosition {
         LogPosition::ZERO
+    }
+
+    /// Stores the id of the cluster in the state machine's own files, for
+    /// [`saved_cluster`](StateMachine::saved_cluster). Positions alone cannot tell the files of two
+    /// clusters apart: all logs begin with the same terms and indexes.
+    ///
+    /// The node calls this between two batches if the files have no id, as soon as its own is
+    /// committed and in its log. Keep the id out of [snapshots](StateMachine::snapshot), because a
+    /// backup starts a cluster with another one. By default nothing is stored.
+    ///
+    /// # Errors
+    /// If the id cannot be saved. The node then stops (`Fatal::State`).
+    fn save_cluster(&mut self, cluster: DirectoryId) -> io::Result<()> {
+        let _ = cluster;
+        Ok(())
+    }
+
+    /// The id that [`save_cluster`](StateMachine::save_cluster) has stored, if any. A node refuses to
+    /// start with the files of another cluster (`StartError::State`).
+    ///
+    /// # Errors
+    /// If the files cannot be read. The node then does not start, or stops.
+    fn saved_cluster(&self) -> io::Result<Option<DirectoryId>> {
+        Ok(None)
     }
 
     /// Returns a state machine with the state that a [`Capture`] of this program, or of an older

@@ -9,13 +9,16 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use raft_grpc::{
-    AppliedEntry, Capture, LogIndex, LogPosition, RestoreError, StateMachine, SyncState, Term,
+    AppliedEntry, Capture, DirectoryId, LogIndex, LogPosition, RestoreError, StateMachine,
+    SyncState, Term,
 };
 use redb::{Database, Durability, ReadableTable as _, TableDefinition, WriteTransaction};
 
 const VALUES: TableDefinition<'_, &[u8], &[u8]> = TableDefinition::new("values");
 /// The index and the term of the last entry that the database reflects.
 const SAVED: TableDefinition<'_, (), (u64, u64)> = TableDefinition::new("saved");
+/// The id of the cluster that the database belongs to. Snapshots do not have it.
+const CLUSTER: TableDefinition<'_, (), u128> = TableDefinition::new("cluster");
 
 /// How much of the database is kept in memory, besides what the system caches of its file.
 const CACHE_BYTES: usize = 256 << 20;
@@ -64,7 +67,7 @@ impl Store {
     pub(crate) fn open(file: &Path) -> Result<Self, RestoreError> {
         let database = Database::builder().set_cache_size(CACHE_BYTES).create(file)?;
         let begin = begin(&database)?;
-        drop((begin.open_table(VALUES)?, begin.open_table(SAVED)?));
+        drop((begin.open_table(VALUES)?, begin.open_table(SAVED)?, begin.open_table(CLUSTER)?));
         begin.commit()?;
         Ok(Self::of(Arc::new(database)))
     }
@@ -151,6 +154,23 @@ impl StateMachine for Store {
 
     fn saved(&self) -> LogPosition {
         self.position().unwrap_or(LogPosition::ZERO)
+    }
+
+    fn save_cluster(&mut self, cluster: DirectoryId) -> io::Result<()> {
+        let save = || -> Result<_, RestoreError> {
+            let change = begin(&self.database)?;
+            change.open_table(CLUSTER)?.insert((), cluster.get())?;
+            Ok(change.commit()?)
+        };
+        save().map_err(io::Error::other)
+    }
+
+    fn saved_cluster(&self) -> io::Result<Option<DirectoryId>> {
+        let read = || -> Result<_, RestoreError> {
+            let cluster = self.database.begin_read()?.open_table(CLUSTER)?;
+            Ok(cluster.get(())?.and_then(|id| DirectoryId::new(id.value())))
+        };
+        read().map_err(io::Error::other)
     }
 
     fn snapshot(&self) -> Capture {

@@ -1,11 +1,12 @@
-//! Processes are killed at random moments: no acknowledged value is lost.
+//! Real processes: no acknowledged value is lost when they are killed, or get the wrong database.
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on panics")]
 
-use std::io::{Read as _, Write as _};
+use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::TcpStream;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 /// A process that is killed with the test.
@@ -24,10 +25,17 @@ fn address() -> String {
     format!("127.{}.{}.{}", 100 + (id >> 16) % 100, (id >> 8) % 256, 1 + id % 254)
 }
 
-fn start(id: u64, data: &Path) -> Node {
+/// The tests share the ports, so they take turns.
+static PORTS: Mutex<()> = Mutex::new(());
+
+fn command(id: u64, data: &Path) -> Command {
     let mut kv = Command::new(env!("CARGO_BIN_EXE_kv"));
     kv.args(["--id", &id.to_string(), "--address", &address(), "--data"]).arg(data);
-    Node(kv.stderr(Stdio::null()).spawn().unwrap())
+    kv
+}
+
+fn start(id: u64, data: &Path) -> Node {
+    Node(command(id, data).stderr(Stdio::null()).spawn().unwrap())
 }
 
 /// The status and the body of the answer, if there is one.
@@ -61,6 +69,7 @@ fn insist(nodes: &[u64], method: &str, path: &str, body: &str) -> String {
 
 #[test]
 fn acknowledged_values_survive_killed_processes() {
+    let _turn = PORTS.lock().unwrap_or_else(PoisonError::into_inner);
     let directory = tempfile::tempdir().unwrap();
     let mut nodes: Vec<Node> = (1..=3).map(|id| start(id, directory.path())).collect();
     let all = [1, 2, 3];
@@ -103,4 +112,33 @@ fn acknowledged_values_survive_killed_processes() {
     }
     insist(&all, "DELETE", "/keys/color", "");
     assert_eq!(ask(3, "GET", "/keys/color", "").unwrap().0, 404);
+}
+
+#[test]
+fn start_with_database_of_another_cluster_is_refused() {
+    let _turn = PORTS.lock().unwrap_or_else(PoisonError::into_inner);
+    let [ours, theirs] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    for data in [&ours, &theirs] {
+        let _nodes = [1, 2, 3].map(|id| start(id, data.path()));
+        let status = || serde_json::from_str(&insist(&[3], "GET", "/status", "")).unwrap();
+        let has_id = |status: serde_json::Value| {
+            let index = |name: &str| status["raft"][name].as_u64();
+            !status["cluster_id"].is_null() && index("durable") >= index("commit")
+        };
+        let deadline = Instant::now() + Duration::from_secs(60);
+        while !has_id(status()) {
+            assert!(Instant::now() < deadline, "node 3 does not learn the id of its cluster");
+            insist(&[3], "DELETE", "/keys/color", "");
+        }
+        // Node 3 applies this after it has saved the id.
+        insist(&[3], "PUT", "/keys/color", "blue");
+        insist(&[3], "GET", "/keys/color", "");
+    }
+    let database = |data: &tempfile::TempDir| data.path().join("n3/state.redb");
+    std::fs::copy(database(&theirs), database(&ours)).unwrap();
+    let mut node = Node(command(3, ours.path()).stderr(Stdio::piped()).spawn().unwrap());
+    let said = BufReader::new(node.0.stderr.take().unwrap()).lines().map(Result::unwrap);
+    let mut ends = said.filter(|line| line.starts_with("kv:") || line.contains("listening"));
+    let last = ends.next().unwrap();
+    assert!(last.contains("another cluster"), "{last}");
 }

@@ -14,7 +14,7 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use metrics::Histogram;
-use raft_core::{Entry, LogIndex, LogPosition, NodeId, Payload, Snapshot};
+use raft_core::{DirectoryId, Entry, LogIndex, LogPosition, Node, NodeId, Payload, Snapshot};
 use raft_state_machine::{AppliedEntry, RESPONSE_BYTES_MAX, StateMachine};
 use raft_wal::SnapshotStore;
 use tokio::sync::watch;
@@ -86,8 +86,21 @@ enum Job {
     Restore(Snapshot, SnapshotStore),
     /// Captures the current state for a snapshot.
     Capture,
+    /// Refuses files of another cluster than this one.
+    CheckCluster(DirectoryId),
+    /// Stores the id of the cluster in files that have none, now and after each restore.
+    SaveCluster(DirectoryId),
     /// Reports the error of a batch that the driver has applied, and ends the thread.
     Fail(Fatal),
+}
+
+/// How far the id of the cluster has got on its way into the files of the state machine.
+#[derive(Clone, Copy, Debug)]
+enum ClusterId {
+    Unknown,
+    /// The log has it at this index or before.
+    Committed(DirectoryId, LogIndex),
+    Saved,
 }
 
 /// The driver's access to a state machine of any type.
@@ -111,9 +124,28 @@ pub(crate) struct ApplyQueue {
     unfinished: Arc<AtomicUsize>,
     /// Weak, so that the applier's channels close when the thread ends.
     applier: Weak<dyn ApplyQuick>,
+    cluster: ClusterId,
 }
 
 impl ApplyQueue {
+    /// Passes the id of the cluster on to the state machine. Call this before the entries or the
+    /// snapshot of the same turn, so that they never reach the files of another cluster.
+    pub(crate) fn follow_cluster(&mut self, node: &Node) {
+        if let ClusterId::Unknown = self.cluster
+            && let Some(cluster) = node.cluster_id()
+        {
+            self.send(Job::CheckCluster(cluster));
+            self.cluster = ClusterId::Committed(cluster, node.status().commit);
+        }
+        // The next start compares the files with the log, so the log must get the id first.
+        if let ClusterId::Committed(cluster, index) = self.cluster
+            && node.status().durable >= index
+        {
+            self.send(Job::SaveCluster(cluster));
+            self.cluster = ClusterId::Saved;
+        }
+    }
+
     pub(crate) fn push(&self, entries: Vec<Entry>, waiters: VecDeque<(LogIndex, Waiter)>) {
         let batch = Batch { entries, waiters };
         let is_idle = self.unfinished.load(Ordering::Acquire) == 0;
@@ -207,7 +239,15 @@ impl<S: StateMachine> Applier<S> {
                 let _ = this.news.blocking_send(News::Failed(fatal)); // The driver may have ended.
             }
         })?;
-        Ok(ApplyQueue { jobs, thread, stopping, awaited, unfinished, applier })
+        Ok(ApplyQueue {
+            jobs,
+            thread,
+            stopping,
+            awaited,
+            unfinished,
+            applier,
+            cluster: ClusterId::Unknown,
+        })
     }
 
     /// Does all jobs, until the queue is closed or one fails.
@@ -222,6 +262,7 @@ impl<S: StateMachine> Applier<S> {
         // next restore.
         let mut is_behind = false;
         let mut taken = 0;
+        let mut cluster = None;
         for job in queue {
             taken += 1;
             match job {
@@ -242,7 +283,13 @@ impl<S: StateMachine> Applier<S> {
                 Job::Capture => self.capture(),
                 Job::Restore(snapshot, store) => {
                     is_behind = !self.restore(&snapshot, &store, stopping)?;
+                    cluster.map_or(Ok(()), |cluster| self.save_cluster(cluster))?;
                 }
+                Job::CheckCluster(own) => {
+                    saved_state::check_cluster(self.saved_cluster()?, Some(own))
+                        .map_err(Fatal::State)?;
+                }
+                Job::SaveCluster(own) => self.save_cluster(*cluster.insert(own))?,
                 Job::Fail(fatal) => return Err(fatal),
             }
             if !is_behind {
@@ -254,6 +301,19 @@ impl<S: StateMachine> Applier<S> {
 
     fn position(&self) -> LogPosition {
         self.machine.read().unwrap_or_else(PoisonError::into_inner).applied
+    }
+
+    fn saved_cluster(&self) -> Result<Option<DirectoryId>, Fatal> {
+        let machine = self.machine.read().unwrap_or_else(PoisonError::into_inner);
+        machine.state.saved_cluster().map_err(Fatal::State)
+    }
+
+    fn save_cluster(&self, cluster: DirectoryId) -> Result<(), Fatal> {
+        if self.saved_cluster()?.is_some() {
+            return Ok(());
+        }
+        let mut machine = self.machine.write().unwrap_or_else(PoisonError::into_inner);
+        machine.state.save_cluster(cluster).map_err(Fatal::State)
     }
 
     fn capture(&self) {

@@ -22,7 +22,7 @@ pub(crate) fn segments(cluster: &Cluster, number: usize) -> Vec<PathBuf> {
 }
 
 /// Changes a byte in the first batch of a segment, after the two copies of its header.
-fn damage(segment: &PathBuf) {
+pub(crate) fn damage(segment: &PathBuf) {
     let file = OpenOptions::new().read(true).write(true).open(segment).expect("it is there");
     let mut byte = [0];
     file.read_exact_at(&mut byte, 2 * 4096 + 150).expect("it is longer");

@@ -6,11 +6,12 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use raft_grpc::{
-    AppliedEntry, Capture, Consistency, Inspector, LocalCluster, LogIndex, LogPosition, NodeConfig,
-    NodeId, NodeStatus, RaftHandle, RestoreError, StateMachine, SyncState, Term, rescue_backup,
+    AppliedEntry, Capture, Consistency, DirectoryId, Inspector, LocalCluster, LogIndex,
+    LogPosition, NodeConfig, NodeId, NodeStatus, RaftHandle, RestoreError, StateMachine, SyncState,
+    Term, rescue_backup,
 };
 
-use crate::harness::{Cluster, Running};
+use crate::harness::{Cluster, Running, wait_for};
 
 const MINUTE: Duration = Duration::from_secs(60);
 const COPY_BYTES: usize = 8 << 20;
@@ -19,6 +20,7 @@ const COPY_BYTES: usize = 8 << 20;
 #[derive(Clone, Copy, Default)]
 struct Files {
     saved: LogPosition,
+    cluster: Option<DirectoryId>,
     sum: u64,
     copies: usize,
     restores: usize,
@@ -56,6 +58,15 @@ impl StateMachine for Sum {
         self.files().saved
     }
 
+    fn save_cluster(&mut self, cluster: DirectoryId) -> std::io::Result<()> {
+        self.files.lock().expect("nobody panics with it").cluster = Some(cluster);
+        Ok(())
+    }
+
+    fn saved_cluster(&self) -> std::io::Result<Option<DirectoryId>> {
+        Ok(self.files().cluster)
+    }
+
     fn sync(&self) -> Option<SyncState> {
         let saved = self.saved();
         Some(Box::new(move || Ok(saved)))
@@ -87,7 +98,7 @@ impl StateMachine for Sum {
         let sum = number()?;
         std::io::copy(snapshot, &mut std::io::sink())?;
         let mut files = self.files.lock().expect("nobody panics with it");
-        *files = Files { saved, sum, restores: files.restores + 1, ..*files };
+        *files = Files { saved, sum, cluster: None, restores: files.restores + 1, ..*files };
         Ok(Self { files: Arc::clone(&self.files), batch: 0 })
     }
 }
@@ -166,6 +177,11 @@ async fn a_state_on_disk_is_copied_only_for_another_node() {
     let seen = node.query(Consistency::Linearizable, Sum::files).await.unwrap();
     assert_eq!((seen.sum, seen.restores, seen.copies), (600, 1, 0));
     assert_eq!(three.copies(), 1);
+    let restored = three.sum_of(three.away);
+    assert_eq!(
+        wait_for("the id", || restored.files().cluster),
+        three.leader.status().cluster_id.unwrap()
+    );
     three.cluster.shutdown().await.unwrap();
 }
 
@@ -301,4 +317,62 @@ fn only_voter_with_state_ahead_of_damaged_log_goes_on_if_loss_is_accepted() {
         assert_eq!((sum.files().sum, sum.files().copies), (expected, 0));
         cluster.block_on(node.handle.shutdown());
     }
+}
+
+/// Starts a node with each of these files, adds 100, and stops them when all have the sum and an id.
+fn run_with(cluster: &Cluster, files: &[Files]) -> Vec<Files> {
+    let sums: Vec<Sum> = files.iter().copied().map(Sum::from).collect();
+    let start = |(config, sum): (&NodeConfig, &Sum)| Running::start(config.clone(), sum.clone());
+    let nodes: Result<Vec<_>, _> = cluster.configs.iter().zip(&sums).map(start).collect();
+    let nodes = nodes.expect("they start");
+    cluster.block_on(add_100(&nodes[0].handle));
+    for node in &nodes {
+        let has_id = |sum: &Sum| sum.files().cluster;
+        let read = || cluster.block_on(node.handle.query(Consistency::Linearizable, has_id));
+        wait_for("the id", || read().ok().flatten());
+    }
+    nodes.iter().for_each(|node| cluster.block_on(node.handle.shutdown()));
+    sums.iter().map(Sum::files).collect()
+}
+
+#[test]
+fn start_with_files_of_another_cluster_is_refused() {
+    for size in [1, 3] {
+        let [ours, theirs] = [(); 2].map(|()| Cluster::new(size));
+        let empty = vec![Files::default(); size];
+        let (mut own, foreign) = (run_with(&ours, &empty), run_with(&theirs, &empty)[0]);
+        let sum = Sum::from(foreign);
+        let error = Running::start(ours.configs[0].clone(), sum.clone()).map(drop).unwrap_err();
+        assert!(
+            error.is_safety_refusal() && error.to_string().contains("another cluster"),
+            "{error}"
+        );
+        assert_eq!((sum.files().saved, sum.files().cluster), (foreign.saved, foreign.cluster));
+        if size > 1 {
+            let directory = Inspector::open(&ours.configs[0].data_dir).unwrap();
+            let error = rescue_backup(directory, sum).unwrap_err();
+            assert!(error.to_string().contains("another cluster"), "{error}");
+        }
+
+        // The files of another node of the cluster will do, and files without an id adopt it.
+        let id = own[0].cluster;
+        own.rotate_left(1);
+        own[size - 1].cluster = None;
+        for files in run_with(&ours, &own) {
+            assert_eq!((files.sum, files.cluster), (200, id));
+        }
+    }
+}
+
+#[test]
+fn node_that_has_lost_the_id_from_its_log_stops_at_files_of_another_cluster() {
+    let cluster = Cluster::new(3);
+    let mut files = run_with(&cluster, &[Files::default(); 3]);
+    files[0].cluster = DirectoryId::new(7);
+    crate::damage::damage(crate::damage::segments(&cluster, 1).last().unwrap());
+    let sums: Vec<Sum> = files.into_iter().map(Sum::from).collect();
+    let start = |(config, sum): (&NodeConfig, &Sum)| Running::start(config.clone(), sum.clone());
+    let nodes: Vec<_> = cluster.configs.iter().zip(&sums).map(|it| start(it).unwrap()).collect();
+    let end = cluster.block_on(nodes[0].life_end());
+    assert!(format!("{end:?}").contains("another cluster"), "{end:?}");
 }
