@@ -175,10 +175,10 @@ async function deliver(s) {
       if (!(problem instanceof Problem)) throw problem;
       s.problem = problem;
       // Once a try may have counted, a later "not applied" only speaks for itself; only a refusal
-      // that no retry can change also tells that no earlier try got through.
+      // that is recorded under the key also tells that no earlier try got through.
       s.mayHaveCounted ||= problem.outcome !== "not_applied";
       if (problem.retry === "never") {
-        settle(s, problem.outcome === "not_applied" ? "refused" : "unknown");
+        settle(s, s.mayHaveCounted && !problem.recorded ? "unknown" : "refused");
         return;
       }
       if (Date.now() - s.patienceFrom > PATIENCE_MS) break;

@@ -12,7 +12,7 @@ const PATIENCE_MS_MAX = 60_000; // whatever `Retry-After` says
 
 /** An answer that is not a success, or no answer at all (`status` 0), in the words of RFC 9457. */
 export class Problem extends Error {
-  constructor(status, body, { retryAfterMs = 0, id = "" } = {}) {
+  constructor(status, body, { retryAfterMs = 0, id = "", recorded = false } = {}) {
     super(body.title);
     this.status = status;
     this.title = String(body.title);
@@ -20,6 +20,7 @@ export class Problem extends Error {
     this.code = String(body.code ?? "");
     this.retryAfterMs = retryAfterMs;
     this.id = id; // of the request, by which it is found in the logs
+    this.recorded = recorded; // under the idempotency key, so it holds for earlier tries too
     this.at = Date.now();
     // What a reply does not say is assumed as badly as its status allows.
     const mine = status >= 400 && status < 500; // the fault of the request
@@ -107,7 +108,8 @@ export function refusal(response, body) {
   const wait = Number.parseFloat(response.headers.get("Retry-After") ?? "0") * 1000;
   const retryAfterMs = Number.isFinite(wait) ? Math.min(Math.max(0, wait), PATIENCE_MS_MAX) : 0;
   const id = response.headers.get("X-Request-Id") ?? "";
-  return new Problem(response.status, { title, ...told }, { retryAfterMs, id });
+  const recorded = response.headers.has("Idempotency-Recorded");
+  return new Problem(response.status, { title, ...told }, { retryAfterMs, id, recorded });
 }
 
 export function parsed(text) {

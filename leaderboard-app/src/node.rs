@@ -186,7 +186,7 @@ impl Node {
             exports: Arc::new(Semaphore::new(rest::EXPORTS_MAX)),
             streams,
             disk: DiskRoom::default(),
-            upgraded: OnceLock::new(),
+            commands: 1.into(),
             erasure: Erasure::new(raft.clone()),
         });
         begin_duties(&api, data_dir);

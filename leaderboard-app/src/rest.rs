@@ -6,7 +6,8 @@
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
 use ::metrics::Counter;
@@ -95,8 +96,8 @@ pub(crate) struct Api {
     pub(crate) streams: Arc<Streams>,
     /// The free space on the disk.
     pub(crate) disk: DiskRoom,
-    /// Set when all members have said that they know version 2 of commands.
-    pub(crate) upgraded: OnceLock<()>,
+    /// The newest version of commands that all members have been seen to know.
+    pub(crate) commands: AtomicU32,
     /// Erases removed persons from the disk.
     pub(crate) erasure: Erasure,
 }
@@ -106,16 +107,16 @@ impl Api {
         *self.stopping.borrow()
     }
 
-    /// Whether all members know version 2 of commands. An older node would stop at the first one.
-    fn all_know_v2(&self) -> bool {
-        if self.upgraded.get().is_some() {
+    /// Whether all members know this version of commands. An older node would stop at the first one.
+    fn all_know(&self, version: u32) -> bool {
+        if self.commands.load(Ordering::Relaxed) >= version {
             return true;
         }
         let (addresses, membership) = (self.raft.addresses(), self.raft.status().raft.membership);
-        let knows = |id| addresses.get(&id).is_some_and(|(_, note)| note::knows_v2(note));
+        let knows = |id| addresses.get(&id).is_some_and(|(_, it)| note::commands(it) >= version);
         let all = membership.contains(self.node) && membership.nodes().all(knows);
         if all {
-            self.upgraded.get_or_init(|| ());
+            self.commands.fetch_max(version, Ordering::Relaxed);
         }
         all
     }

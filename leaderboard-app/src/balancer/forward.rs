@@ -13,6 +13,9 @@
 //!
 //! (*) Not for a 503 with a temporary cause, such as an election.
 //!
+//! `not_applied` is final. So once a node may have acted on a write, the client gets a success, a
+//! refusal that is recorded under the key, or the outcome `unknown`.
+//!
 //! An operator's request has no idempotency key: once a node may have acted on it, it is not
 //! retried.
 //!
@@ -178,9 +181,10 @@ impl Forwarder {
         tries.next_counts = tried.may_have_cost_work();
         let reason = match tried {
             // An earlier try may have been applied, and this answer leaves that open.
-            Tried::Answered(answer)
-                if tries.may_be_applied && !speaks_for_all_tries(answer.status()) =>
-            {
+            Tried::Answered(answer) if tries.may_be_applied && !speaks_for_all_tries(&answer) => {
+                let status = answer.status();
+                tries.last_error =
+                    Some(format!("one was refused with {status}, but an earlier one may count"));
                 return Some(std::mem::take(tries).last_word());
             }
             Tried::Answered(answer) => return Some(answer),

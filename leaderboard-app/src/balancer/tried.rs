@@ -12,6 +12,7 @@ use serde::Deserialize;
 use super::problem::{Outcome, Retry};
 use super::reply::ReplyBody;
 use super::request::{ClientRequest, remove_hop_by_hop};
+use crate::edge::headers::IDEMPOTENCY_RECORDED;
 
 /// Refusals whose cause a retry does not remove: an overloaded cluster, and a leader with a full
 /// disk that no other node can replace.
@@ -87,18 +88,11 @@ impl Refused {
     }
 }
 
-/// Whether an answer also holds for the earlier tries of the same write. If a node decides by the
-/// request and the replicated state, the answer holds for the idempotency key, however often the
-/// write was sent. If the node is busy or broken, did not get the body in time, or does not know
-/// the client's API key, the answer holds for this try only.
-pub(super) fn speaks_for_all_tries(status: StatusCode) -> bool {
-    let of_this_try = [
-        StatusCode::TOO_MANY_REQUESTS,
-        StatusCode::REQUEST_TIMEOUT,
-        StatusCode::UNAUTHORIZED,
-        StatusCode::FORBIDDEN,
-    ];
-    !status.is_server_error() && !of_this_try.contains(&status)
+/// Whether an answer also holds for the earlier tries of the same write, which a node may have
+/// applied or may still apply. Only a decision that is recorded under the idempotency key does: any
+/// other refusal is that of one node at one moment.
+pub(super) fn speaks_for_all_tries<B>(answer: &Response<B>) -> bool {
+    answer.status().is_success() || answer.headers().contains_key(IDEMPOTENCY_RECORDED)
 }
 
 /// Separates answers for the client from refusals after which another node may accept the request.

@@ -211,9 +211,6 @@ async fn set_board(
     presence: Presence,
     rules: RulesChange,
 ) -> Result<Response, Problem> {
-    if presence != Presence::Present && has_no_room(api, board) {
-        return Err(writing::problem_of(Outcome::Refused(Refusal::TooManyBoards), board));
-    }
     // Browsers take `.` and `..` for steps in the path.
     let is_step =
         matches!(board.as_str(), "." | "..").then(|| "cannot be in an address".to_owned());
@@ -227,7 +224,11 @@ async fn set_board(
         ));
     }
     let change = Change::SetBoard { board: board.as_str(), presence, rules };
-    let decided = writing.propose(api, &change).await?;
+    let veto = (presence != Presence::Present && has_no_room(api, board)).then(|| {
+        let refusal = Refusal::TooManyBoards;
+        writing::Veto { refusal, problem: writing::problem_of(Outcome::Refused(refusal), board) }
+    });
+    let decided = writing.propose_unless(api, &change, veto).await?;
     let created = decided.only(board, |outcome| match outcome {
         Outcome::BoardCreated => Ok(true),
         Outcome::BoardChanged => Ok(false),

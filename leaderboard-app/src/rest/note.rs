@@ -8,7 +8,7 @@ use raft_grpc::NodeConfig;
 /// The key of the HTTP address for clients.
 const HTTP: &str = "http=";
 
-/// The key of the newest version of commands that the node knows: see [`knows_v2`].
+/// The key of the newest version of commands that the node knows: see [`commands`].
 const COMMANDS: &str = "commands=";
 
 /// The note of a node with this HTTP address.
@@ -22,15 +22,15 @@ pub(crate) fn http(note: &str) -> Option<&str> {
     address.filter(|address| !address.is_empty())
 }
 
-/// Adds to the note of this node that it knows version 2 of commands.
+/// Adds to the note of this node that it knows version 3 of commands.
 pub(crate) fn with_commands(note: &str) -> String {
-    format!("{note} {COMMANDS}2").trim_start().to_owned()
+    format!("{note} {COMMANDS}3").trim_start().to_owned()
 }
 
-/// Whether the node with this note knows version 2 of commands. Older programs say nothing.
-pub(crate) fn knows_v2(note: &str) -> bool {
+/// The newest version of commands that the node with this note knows.
+pub(crate) fn commands(note: &str) -> u32 {
     let version = note.split(' ').find_map(|word| word.strip_prefix(COMMANDS));
-    version.and_then(|version| version.parse::<u32>().ok()).is_some_and(|version| version >= 2)
+    version.and_then(|version| version.parse().ok()).unwrap_or(1)
 }
 
 /// The address where others reach the HTTP port of a node. If the node listens at a wildcard
@@ -88,9 +88,9 @@ mod tests {
         assert_eq!(http("zone=b http=a:1 x"), Some("a:1"));
         for note in ["", "http", "http=", "xhttp=a:1"] {
             assert_eq!(http(note), None, "{note}");
-            assert!(!knows_v2(note) && knows_v2(&with_commands(note)), "{note}");
+            assert_eq!((commands(note), commands(&with_commands(note))), (1, 3), "{note}");
         }
         assert_eq!(http(&with_commands(&of_http("a:1"))), Some("a:1"));
-        assert!(knows_v2("commands=10") && !knows_v2("commands=1"));
+        assert_eq!(commands("commands=10"), 10);
     }
 }

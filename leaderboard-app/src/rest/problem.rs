@@ -1,11 +1,12 @@
 //! Problems: refusals of a node, caused by Raft, by the state, or by a check before both.
 
+use http::HeaderValue;
 use raft_grpc::{LogPosition, NodeId, NotApplied, ProposeError, ReadError};
 
 use super::level::Level;
 use crate::edge::body::Response;
 use crate::edge::connection::framing::FramingError;
-use crate::edge::headers::CONSISTENCY;
+use crate::edge::headers::{CONSISTENCY, IDEMPOTENCY_RECORDED};
 use crate::edge::problem;
 pub(crate) use crate::edge::problem::{Code, Outcome, Retry};
 use crate::edge::protection::Denied;
@@ -23,6 +24,8 @@ pub(crate) struct Problem {
     level: Level,
     /// The refusal was decided by an earlier request with the same key.
     replayed: bool,
+    /// The refusal is recorded under the idempotency key, so it holds for all copies of the request.
+    recorded: bool,
     /// Why the guard denied the request, if it did.
     denied: Option<Denied>,
 }
@@ -38,6 +41,7 @@ impl Problem {
             position: None,
             level: Level::default(),
             replayed: false,
+            recorded: false,
             denied: None,
         }
     }
@@ -68,6 +72,13 @@ impl Problem {
     /// The same, refused by the state right after the entry at `position`.
     pub(super) fn decided_at(self, position: LogPosition, replayed: bool) -> Self {
         Self { position: Some(position), replayed, ..self }
+    }
+
+    /// The same, from a command that records its refusal under a key, if `records`.
+    pub(super) fn recorded_if(self, records: bool) -> Self {
+        // The record of a reused key is that of another request.
+        let is_own = self.outcome == Outcome::NotApplied && self.code != Code::IdempotencyKeyReused;
+        Self { recorded: records && is_own, ..self }
     }
 
     /// The same, refused because of the state that was read.
@@ -177,6 +188,9 @@ impl Problem {
         if let Some(position) = self.position {
             super::reflects(&mut response, position);
             response.headers_mut().insert(CONSISTENCY, self.level.header());
+        }
+        if self.recorded {
+            response.headers_mut().insert(IDEMPOTENCY_RECORDED, HeaderValue::from_static("true"));
         }
         if self.replayed {
             super::mark_replayed(&mut response);

@@ -53,7 +53,7 @@ pub(crate) async fn add_vote(api: Arc<Api>, request: Request) -> Result<Response
     let applied = applied.map_err(|error| Problem::of_write(&error, has_key))?;
     let reply = Reply::decode(&applied.response);
     let reply = reply.map_err(|error| Problem::unreadable_reply(error, has_key))?;
-    answer(&player, reply)
+    answer(&player, reply).map_err(|refusal| refusal.recorded_if(has_key))
 }
 
 /// Parses a vote and its deadline; `timeout` is for requests that set none.

@@ -23,6 +23,7 @@ use crate::idempotency::{self, Asked, Decision, IdempotencyTable, Known, Limits}
 use crate::log::change::{self, Change, ChangeCommand, Presence};
 use crate::log::command::{self, Vote};
 use crate::log::condition::Condition;
+use crate::log::{VERSION, VERSION_2};
 use crate::ranking::history::Recent;
 use crate::ranking::names::Names;
 use crate::reply::{Outcome, Refusal, Replies, Reply};
@@ -217,10 +218,8 @@ impl Leaderboard {
         }
     }
 
-    /// Applies any other command. Under a key, a refusal of scores is remembered as that of a vote
-    /// is. Other refusals are not: the client may remove the reason, and send the same request
-    /// again. Commands of version 1 remember them too, because all nodes must decide alike about old
-    /// entries.
+    /// Applies any other command. Under a key, a refusal is remembered as that of a vote is. Commands
+    /// of version 2 remember only refusals of scores: all nodes must decide alike about old entries.
     pub fn apply_change(
         &mut self,
         position: LogPosition,
@@ -228,7 +227,9 @@ impl Leaderboard {
         command: &[u8],
     ) -> Replies {
         let decided = |outcomes| Replies { position, replayed: false, outcomes };
-        let ChangeCommand { asked, condition, change, is_v1 } = match ChangeCommand::read(command) {
+        let ChangeCommand { asked, condition, change, veto, version } = match ChangeCommand::read(
+            command,
+        ) {
             Ok(read) => read,
             Err(error) => {
                 tracing::warn!(target: "leaderboard_app::leaderboard", %position, %error, "the entry holds a command that is not readable");
@@ -249,15 +250,17 @@ impl Leaderboard {
             Known::ForAnother => return decided(Err(Outcome::KeyReused)),
             Known::No => {}
         }
+        let is_v1 = version == VERSION;
         if let Change::SetTime { now, back } = change {
             let now = if back { now } else { now.max(self.time.at(timestamp)) };
             self.time.set(now, timestamp);
         }
         let by = By { index: position.index, now: self.time.at(timestamp) };
-        let outcomes = if self.is_wanted(&change, &condition) {
-            self.carry_out(&change, is_v1, by)
-        } else {
-            Err(Outcome::Refused(Refusal::ConditionFailed))
+        let unwanted =
+            || (!self.is_wanted(&change, &condition)).then_some(Refusal::ConditionFailed);
+        let outcomes = match veto.or_else(unwanted) {
+            Some(refusal) => Err(Outcome::Refused(refusal)),
+            None => self.carry_out(&change, is_v1, by),
         };
         let removes = |it: &Outcome| {
             matches!(it, Outcome::PlayerRemoved { .. } | Outcome::PlayerRenamed { .. })
@@ -268,7 +271,7 @@ impl Leaderboard {
         if let Some(asked) = asked {
             let all = outcomes.as_ref().map_or_else(std::slice::from_ref, Vec::as_slice);
             let adds_scores = count > 0;
-            if is_v1 || adds_scores || !all.iter().all(Outcome::is_refusal) {
+            if version != VERSION_2 || adds_scores || !all.iter().all(Outcome::is_refusal) {
                 self.remember(asked, timestamp, position, all, is_v1);
             }
         }

@@ -4,6 +4,7 @@ pub mod change;
 pub mod command;
 pub mod condition;
 
-/// The versions of commands. The second one has all changes.
+/// The versions of commands. Only changes have the later ones.
 pub(crate) const VERSION: u8 = 1;
 pub(crate) const VERSION_2: u8 = 2;
+pub(crate) const VERSION_3: u8 = 3;

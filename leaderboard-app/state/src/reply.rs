@@ -140,9 +140,8 @@ impl Refusal {
         Self::PlayerExists,
     ];
 
-    fn read(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        let number = usize::from(reader.u8()?);
-        let refusal = number.checked_sub(1).and_then(|at| Self::ALL.get(at));
+    pub(crate) fn of(number: u8) -> Result<Self, DecodeError> {
+        let refusal = usize::from(number).checked_sub(1).and_then(|at| Self::ALL.get(at));
         refusal.copied().ok_or(DecodeError::Damaged("a refusal has no such reason"))
     }
 }
@@ -242,7 +241,7 @@ impl Outcome {
             KIND_UNKNOWN_BOARD => Self::UnknownBoard,
             KIND_KEY_REUSED => Self::KeyReused,
             KIND_UNREADABLE => Self::Unreadable,
-            KIND_REFUSED => Self::Refused(Refusal::read(reader)?),
+            KIND_REFUSED => Self::Refused(Refusal::of(reader.u8()?)?),
             KIND_BOARD_CREATED => Self::BoardCreated,
             KIND_BOARD_CHANGED => Self::BoardChanged,
             KIND_BOARD_DELETED => Self::BoardDeleted,

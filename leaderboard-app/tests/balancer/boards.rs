@@ -3,8 +3,8 @@
 use leaderboard_app::balancer::BalancerConfig;
 use serde_json::{Value, json};
 
-use crate::fake::within;
-use crate::front::{Front, Reply};
+use crate::fake::{Act, Node, within};
+use crate::front::{Front, Reply, config};
 use crate::lagging::Cluster;
 
 const JSON: &[(&str, &str)] = &[("content-type", "application/json")];
@@ -41,6 +41,25 @@ async fn writes_have_a_key_and_questions_go_round() {
     answered.dedup();
     assert!(answered.len() > 1, "only node {answered:?} was asked");
     assert!(has_key(&send("DELETE", "/v1/players/x", json!({})).await));
+    for node in cluster.nodes {
+        within("a node to stop", node.stop()).await.unwrap();
+    }
+}
+
+/// The first node keeps its copy of the request, as a paused one does, and passes it on much later.
+#[tokio::test(flavor = "multi_thread")]
+async fn late_copy_of_a_refused_deletion_deletes_nothing() {
+    let (paused, cluster) = (Node::start(|_| Act::Break).await, Cluster::start().await);
+    let mut config = config(&[&paused]);
+    config.nodes.push(cluster.nodes[0].http_address().into());
+    let front = Front::with(config).await;
+    let refused = front.request("DELETE", "/v1/boards/cup", &[], "").await;
+    assert_eq!((refused.status, &refused.json()["outcome"]), (404, &json!("not_applied")));
+    assert_eq!(front.request("PUT", "/v1/boards/cup", JSON, "{}").await.status, 201);
+
+    let copy = &paused.seen()[0];
+    front.request("DELETE", &copy.target, &[("idempotency-key", copy.key())], "").await;
+    assert_eq!(front.get("/v1/boards/cup").await.status, 200);
     for node in cluster.nodes {
         within("a node to stop", node.stop()).await.unwrap();
     }

@@ -114,6 +114,12 @@ impl Act {
             .body(Full::from(problem.to_string()));
         Self::Reply(response.unwrap())
     }
+
+    pub(crate) fn with_header(mut self, name: &'static str, value: &str) -> Self {
+        let Self::Reply(response) = &mut self else { panic!("only a reply has headers") };
+        response.headers_mut().insert(name, value.parse().unwrap());
+        self
+    }
 }
 
 type Pieces = Arc<Mutex<mpsc::Receiver<Bytes>>>;

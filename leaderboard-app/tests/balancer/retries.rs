@@ -25,6 +25,7 @@ both_ways![
     without_an_election_the_nodes_own_words_are_handed_on,
     overload_is_not_made_worse,
     certainty_is_not_regained_by_a_later_refusal,
+    refusal_recorded_under_the_key_settles_a_broken_try,
     a_node_that_hangs_costs_one_try_and_is_then_avoided,
     a_short_request_timeout_leaves_time_for_a_second_node,
     a_refused_request_for_a_head_goes_on_to_the_next_node,
@@ -225,7 +226,9 @@ async fn overload_is_not_made_worse(way: Way) {
 }
 
 async fn certainty_is_not_regained_by_a_later_refusal(way: Way) {
-    let refusals = [(503, "safe"), (503, "never"), (429, "safe"), (500, "safe"), (408, "safe")];
+    let passing = [(503, "safe"), (503, "never"), (429, "safe"), (500, "safe"), (408, "safe")];
+    let refusals =
+        passing.into_iter().chain([400, 404, 409, 412, 422, 501].map(|it| (it, "never")));
     // The first try may have been applied. A refusal of the second one does not change that.
     for (status, retry) in refusals {
         let broken = Node::start(|_| Act::Break).await;
@@ -236,6 +239,18 @@ async fn certainty_is_not_regained_by_a_later_refusal(way: Way) {
         assert_eq!(reply.json()["outcome"], "unknown", "{status} {retry}");
         assert_eq!(reply.json()["retry"], "same_key_only");
     }
+}
+
+async fn refusal_recorded_under_the_key_settles_a_broken_try(way: Way) {
+    let broken = Node::start(|_| Act::Break).await;
+    let refusing = Node::start(|_| {
+        Act::problem(404, "not_applied", "never").with_header("idempotency-recorded", "true")
+    })
+    .await;
+    let front = way.before(&[&broken, &refusing]).await;
+    let reply = front.request("DELETE", "/v1/boards/b", &[], "").await;
+    assert_eq!((reply.status, reply.json()["outcome"].as_str()), (404, Some("not_applied")));
+    assert_eq!(broken.seen()[0].key(), refusing.seen()[0].key());
 }
 
 async fn a_node_that_hangs_costs_one_try_and_is_then_avoided(way: Way) {

@@ -222,7 +222,7 @@ async fn refused_scores_count_only_under_a_new_key() {
         let headers = [JSON, ("idempotency-key", key)];
         client.send("POST", "/v1/boards/b/scores", &headers, body).await
     };
-    refused(&send("k").await, 404, "unknown_board");
+    assert_eq!(send("k").await.header("idempotency-recorded"), Some("true"));
     client.put("/v1/boards/b", &json!({})).await;
     refused(&send("k").await, 404, "unknown_board");
     let counted = send("l").await;
@@ -230,6 +230,85 @@ async fn refused_scores_count_only_under_a_new_key() {
     let again = send("l").await;
     assert_eq!(again.header("idempotency-replayed"), Some("true"));
     assert_eq!(again.body, counted.body);
+    server.stop().await;
+}
+
+/// A request: method, target and body.
+type Write = (&'static str, &'static str, &'static str);
+
+/// Refused requests, the code of each refusal, and the writes that remove its reason.
+const REFUSED_CHANGES: [(Write, &str, &[Write]); 9] = [
+    (("DELETE", "/v1/boards/b", "{}"), "unknown_board", &[("PUT", "/v1/boards/b", "{}")]),
+    (("PUT", "/v1/boards/c", "{}"), "too_many_boards", &[("DELETE", "/v1/boards/b", "{}")]),
+    (("PATCH", "/v1/boards/b", "{}"), "unknown_board", &[("PUT", "/v1/boards/b", "{}")]),
+    (
+        ("DELETE", "/v1/players/a", "{}"),
+        "unknown_player",
+        &[("PUT", "/v1/boards/b/players/a", ONE)],
+    ),
+    (
+        ("PUT", "/v1/boards/b/players/y?season=s", ONE),
+        "unknown_season",
+        &[
+            ("PATCH", "/v1/boards/b", r#"{"season":"s"}"#),
+            ("POST", "/v1/boards/b/scores", r#"{"player":"z","score":1}"#),
+        ],
+    ),
+    (
+        ("DELETE", "/v1/boards/b/players/a?season=s", "{}"),
+        "unknown_player",
+        &[
+            ("PUT", "/v1/boards/b/players/a?season=s", ONE),
+            ("PATCH", "/v1/boards/b", r#"{"season":null}"#),
+        ],
+    ),
+    (
+        ("PATCH", "/v1/players/a", r#"{"player":"z"}"#),
+        "player_exists",
+        &[
+            ("PATCH", "/v1/players/z", r#"{"player":"x"}"#),
+            ("PATCH", "/v1/boards/b", r#"{"capacity":1}"#),
+        ],
+    ),
+    (
+        ("PUT", "/v1/boards/b/players/a?season=s", ONE),
+        "too_many_players",
+        &[("PATCH", "/v1/boards/b", r#"{"capacity":null}"#)],
+    ),
+    (
+        ("PATCH", "/v1/boards/b", r#"{"order":"asc"}"#),
+        "board_not_empty",
+        &[("DELETE", "/v1/boards/b", "{}"), ("PUT", "/v1/boards/b", "{}")],
+    ),
+];
+
+const ONE: &str = r#"{"score":1}"#;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn refused_change_whose_reason_is_gone_stays_refused_under_its_key() {
+    let directory = tempfile::tempdir().unwrap();
+    let server =
+        Server::start_in(directory, |settings| settings.protection.boards_max = Some(2)).await;
+    let client = server.client;
+    for (number, ((method, target, body), code, cure)) in REFUSED_CHANGES.into_iter().enumerate() {
+        let key = number.to_string();
+        let headers = [JSON, ("idempotency-key", &key)];
+        let first = client.send(method, target, &headers, body).await;
+        for (method, target, body) in cure {
+            let cured = client.send(method, target, &[JSON], *body).await;
+            assert!(cured.status.is_success(), "{cured:?}");
+        }
+        let late = client.send(method, target, &headers, body).await;
+        for answer in [first, late] {
+            assert_eq!(answer.json()["code"], code, "{method} {target}");
+            assert_eq!(answer.header("idempotency-recorded"), Some("true"), "{method} {target}");
+        }
+    }
+    let without_key = client.delete("/v1/boards/none").await;
+    let reused = client.send("DELETE", "/v1/boards/none", &[("idempotency-key", "0")], "").await;
+    for (answer, status) in [(without_key, 404), (reused, 422)] {
+        assert_eq!((answer.status.as_u16(), answer.header("idempotency-recorded")), (status, None));
+    }
     server.stop().await;
 }
 

@@ -25,8 +25,9 @@ const ACCEPTED: HeaderValue = HeaderValue::from_static(
 
 /// Headers that a page may read besides those that every page may.
 const EXPOSED: HeaderValue = HeaderValue::from_static(
-    "Consistency, ETag, Idempotency-Key, Idempotency-Replayed, Link, Location, Raft-Index, \
-     Raft-Leader, Raft-Node, Raft-Term, Retry-After, WWW-Authenticate, X-Request-Id",
+    "Consistency, ETag, Idempotency-Key, Idempotency-Recorded, Idempotency-Replayed, Link, \
+     Location, Raft-Index, Raft-Leader, Raft-Node, Raft-Term, Retry-After, WWW-Authenticate, \
+     X-Request-Id",
 );
 
 /// How many seconds a browser may keep the answer to a preflight request.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use http::StatusCode;
 use leaderboard_app_state::log::change::Change;
-use leaderboard_app_state::reply::Outcome;
+use leaderboard_app_state::reply::{Outcome, Refusal};
 use leaderboard_app_state::types::{BoardId, Score};
 use raft_grpc::Consistency;
 use schemars::JsonSchema;
@@ -14,7 +14,7 @@ use serde_json::json;
 
 use super::scores::{Receipt, Sent};
 use super::view::{ALL, describe_season};
-use super::writing::Writing;
+use super::writing::{Veto, Writing};
 use crate::edge::body::{Request, Response};
 use crate::rest::openapi::Document;
 use crate::rest::problem::{Code, Problem};
@@ -31,40 +31,40 @@ pub(super) async fn set_score(api: Arc<Api>, mut request: Request) -> Result<Res
         Writing::of_ranking(request, allowed, api.request_timeout).await?;
     let sent = Sent::of_player(player, &mut params)?.meant(&api, writing.deadline).await?;
     let season = season.as_deref().filter(|season| *season != ALL);
-    if let Some(season) = season {
-        check_capacity(&api, writing.deadline, &board, season).await?;
-    }
+    let veto = match season {
+        Some(season) => check_capacity(&api, writing.deadline, &board, season).await?,
+        None => None,
+    };
     let change = Change::SetScore { board: board.as_str(), season, score: sent.submission() };
-    let decided = writing.propose(&api, &change).await?;
+    let decided = writing.propose_unless(&api, &change, veto).await?;
     let position = decided.position();
     let receipt = decided.only(&board, |outcome| sent.settled(outcome, position))?;
     Ok(decided.answer(&receipt))
 }
 
-/// Refuses a correction that would remove other players from an ended season: it kept them when the
+/// Vetoes a correction that would remove other players from an ended season: it kept them when the
 /// board got its capacity, and the correction would apply that to it.
 async fn check_capacity(
     api: &Api,
     deadline: Deadline,
     board: &BoardId,
     season: &str,
-) -> Result<(), Problem> {
+) -> Result<Option<Veto>, Problem> {
     // A change of the capacity just before this must count, also on a node that lags.
     let state = api.raft.read_within(Consistency::Linearizable, deadline.left()).await;
     let state = state.map_err(Problem::of_read)?;
-    let Some(board) = state.board(board) else { return Ok(()) };
+    let Some(board) = state.board(board) else { return Ok(None) };
     let players = board.season(season).filter(|it| !it.is_open()).map_or(0, |it| it.scores().len());
-    match board.rules().capacity.map(NonZeroU64::get) {
-        Some(capacity) if players > capacity => Err(Problem::refused(
-            Code::TooManyPlayers,
-            format!(
-                "The season has ended with {players} players, and now the board's `capacity` is \
-                 {capacity}, so this would remove the others. Raise `capacity`, set the score, and \
-                 lower `capacity` again."
-            ),
-        )),
-        _ => Ok(()),
-    }
+    let capacity = board.rules().capacity.map(NonZeroU64::get);
+    Ok(capacity.filter(|capacity| players > *capacity).map(|capacity| {
+        let detail = format!(
+            "The season has ended with {players} players, and now the board's `capacity` is \
+             {capacity}, so this would remove the others. Raise `capacity`, set the score, and \
+             lower `capacity` again."
+        );
+        let problem = Problem::refused(Code::TooManyPlayers, detail);
+        Veto { refusal: Refusal::TooManyToDrop, problem }
+    }))
 }
 
 /// A removed player.

@@ -129,7 +129,7 @@ pub(super) async fn import(api: Arc<Api>, request: Request) -> Result<Response, 
         let change = Change::Submit { board: name, season, scores: scores.collect() };
         let decided = writing.part(part).propose(&api, &change).await;
         let decided = decided.map_err(|problem| stopped(problem, counted, has_key))?;
-        let outcomes = match &decided.0.outcomes {
+        let outcomes = match &decided.replies.outcomes {
             Ok(outcomes) => outcomes,
             Err(refusal) => {
                 // The same request would be refused again, or count twice.

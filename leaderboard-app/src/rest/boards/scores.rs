@@ -267,7 +267,7 @@ async fn submit_several(
     }
     let decided =
         writing.propose(api, &Change::Submit { board: board.as_str(), season, scores }).await?;
-    let mut outcomes = match &decided.0.outcomes {
+    let mut outcomes = match &decided.replies.outcomes {
         Ok(outcomes) => outcomes.iter().copied(),
         Err(refusal) => return Err(decided.refused(problem_of(*refusal, board))),
     };

@@ -88,29 +88,71 @@ impl Writing {
 
     /// Proposes the change, and waits until it is committed and applied.
     pub(super) async fn propose(&self, api: &Api, change: &Change<'_>) -> Result<Decided, Problem> {
-        let command = self.command(api, change)?;
+        let (command, records_refusal) = self.command(api, change)?;
+        self.decide(api, command, records_refusal).await
+    }
+
+    /// The same, unless this node has a `veto`. That goes through the log too: another node may
+    /// have accepted a copy of the request, or may still get one.
+    pub(super) async fn propose_unless(
+        &self,
+        api: &Api,
+        change: &Change<'_>,
+        veto: Option<Veto>,
+    ) -> Result<Decided, Problem> {
+        let Some(Veto { refusal, problem }) = veto else { return self.propose(api, change).await };
+        if self.key.is_none() || !api.all_know(3) {
+            return Err(problem);
+        }
+        let command = change.encode_v3(self.key.as_ref(), &self.condition, Some(refusal));
+        let decided = self.decide(api, command, true).await?;
+        match decided.replies.outcomes == Err(Outcome::Refused(refusal)) {
+            true => Err(decided.refused(problem)),
+            false => Ok(decided),
+        }
+    }
+
+    async fn decide(
+        &self,
+        api: &Api,
+        command: Bytes,
+        records_refusal: bool,
+    ) -> Result<Decided, Problem> {
         let has_key = self.key.is_some();
         let applied = api.raft.propose_within(command, self.deadline.left()).await;
         let applied = applied.map_err(|error| Problem::of_write(&error, has_key))?;
         let replies = Replies::decode(&applied.response);
-        replies.map(Decided).map_err(|error| Problem::unreadable_reply(error, has_key))
+        let replies = replies.map_err(|error| Problem::unreadable_reply(error, has_key))?;
+        Ok(Decided { is_recorded: replies.replayed || has_key && records_refusal, replies })
     }
-}
 
-impl Writing {
-    /// Encodes the change in the newest version that all members know.
-    fn command(&self, api: &Api, change: &Change<'_>) -> Result<Bytes, Problem> {
+    /// Encodes the change in a version that all members know, and says whether that version records
+    /// a refusal of it under the key.
+    fn command(&self, api: &Api, change: &Change<'_>) -> Result<(Bytes, bool), Problem> {
         let key = self.key.as_ref();
-        if api.all_know_v2() {
-            return Ok(change.encode_v2(key, &self.condition));
+        // Version 3 adds nothing for scores.
+        let is_submit = matches!(change, Change::Submit { .. });
+        if !is_submit && api.all_know(3) {
+            return Ok((change.encode_v3(key, &self.condition, None), true));
+        }
+        if api.all_know(2) {
+            return Ok((change.encode_v2(key, &self.condition), is_submit));
         }
         if change.is_of_v1() && self.condition == Condition::Always {
-            return Ok(change.encode(key));
+            return Ok((change.encode(key), true));
         }
         let detail = "Not all nodes have said that they know this request. Upgrade them all, and \
             start those that are down.";
         Err(Problem::refused(Code::NodesDiffer, detail))
     }
+}
+
+/// A refusal by this node, for a reason that the state machine does not check and that may pass.
+pub(super) struct Veto {
+    /// The record under the idempotency key.
+    pub(super) refusal: Refusal,
+    /// The answer to the client.
+    pub(super) problem: Problem,
 }
 
 /// Parses the JSON object in the body, which may be missing if nothing is `allowed` in it.
@@ -137,11 +179,15 @@ pub(super) async fn read_object(
 }
 
 /// The result of a change.
-pub(super) struct Decided(pub(super) Replies);
+pub(super) struct Decided {
+    pub(super) replies: Replies,
+    /// Whether the result is recorded under an idempotency key, even if it is a refusal.
+    is_recorded: bool,
+}
 
 impl Decided {
     pub(super) const fn position(&self) -> LogPosition {
-        self.0.position
+        self.replies.position
     }
 
     /// The result of `take` for the only outcome, or the refusal that it returns.
@@ -150,7 +196,7 @@ impl Decided {
         board: &BoardId,
         take: impl FnOnce(Outcome) -> Result<T, Outcome>,
     ) -> Result<T, Problem> {
-        let outcome = match &self.0.outcomes {
+        let outcome = match &self.replies.outcomes {
             Err(outcome) => *outcome,
             Ok(outcomes) => outcomes.first().copied().unwrap_or(Outcome::Unreadable),
         };
@@ -159,14 +205,16 @@ impl Decided {
 
     /// The refusal, with its log position.
     pub(super) fn refused(&self, problem: Problem) -> Problem {
-        problem.decided_at(self.0.position, self.0.replayed)
+        problem
+            .decided_at(self.replies.position, self.replies.replayed)
+            .recorded_if(self.is_recorded)
     }
 
     /// The response with this value, if nothing was refused.
     pub(super) fn answer(&self, value: &impl Serialize) -> Response {
         let mut response = json(value);
-        reflects(&mut response, self.0.position);
-        if self.0.replayed {
+        reflects(&mut response, self.replies.position);
+        if self.replies.replayed {
             mark_replayed(&mut response);
         }
         response
@@ -214,7 +262,7 @@ pub(super) fn problem_of(refusal: Outcome, board: &BoardId) -> Problem {
             ),
             R::TooManyToDrop => (
                 Code::TooManyPlayers,
-                "More than 100,000 players would be removed; lower `capacity` in steps.".to_owned(),
+                "Too many players would be removed; change `capacity` first, in steps.".to_owned(),
             ),
             R::TooManyBoards => (
                 Code::TooManyBoards,

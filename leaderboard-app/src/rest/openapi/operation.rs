@@ -138,7 +138,7 @@ impl<'d> Operation<'d> {
     pub(crate) fn writes(mut self) -> Self {
         self.shared(&["Idempotency-Key", "Request-Timeout"]);
         self.headers.extend(PLACE);
-        self.headers.extend(["Idempotency-Key", "Idempotency-Replayed"]);
+        self.headers.extend(["Idempotency-Key", "Idempotency-Recorded", "Idempotency-Replayed"]);
         self.refuses(&[
             Code::InvalidHeader,
             Code::IdempotencyKeyReused,
@@ -266,6 +266,7 @@ impl<'d> Operation<'d> {
     fn respond(&mut self, status: StatusCode, description: &str, content: Option<Value>) {
         let is_there = |name: &&str| match *name {
             "Retry-After" => status == StatusCode::SERVICE_UNAVAILABLE,
+            "Idempotency-Recorded" => status.is_client_error(),
             name => status.as_u16() < 400 || !OF_SUCCESS.contains(&name),
         };
         let reference = |name: &str| {

@@ -114,6 +114,9 @@ pub(super) fn headers() -> Value {
         "Idempotency-Key": header(
             "The key that the balancer added to the request.", json!({ "type": "string" }),
         ),
+        "Idempotency-Recorded": header(
+            "`true` if the refusal holds for every request with this key.", json!({ "type": "string" }),
+        ),
         "Idempotency-Replayed": header(
             "`true` if an earlier request with the same key decided it.", json!({ "type": "string" }),
         ),

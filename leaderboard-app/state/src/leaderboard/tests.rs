@@ -111,9 +111,38 @@ fn refused_scores_stay_refused() {
     assert_eq!(leaderboard.digest(), digest);
 }
 
-/// The client may remove the reason, and send the same request again.
+/// The late copy may come from a node that does not know yet that all members know version 3.
 #[test]
-fn a_refused_change_of_a_player_is_decided_anew() {
+fn refused_change_of_version_3_refuses_late_copies_of_all_versions() {
+    let mut leaderboard = Leaderboard::default();
+    let key = IdempotencyKey::new("k").unwrap();
+    let remove = Change::RemovePlayer { board: None, player: "a" };
+    let third = remove.encode_v3(Some(&key), ALWAYS, None);
+    let refused = leaderboard.apply_change(at(1), Timestamp(1), &third);
+    change(&mut leaderboard, 2, None, ALWAYS, &scores("default", &[("a", 1)]));
+    for copy in [remove.encode(Some(&key)), remove.encode_v2(Some(&key), ALWAYS), third] {
+        let late = leaderboard.apply_change(at(3), Timestamp(3), &copy);
+        assert_eq!(late, Replies { replayed: true, ..refused.clone() });
+    }
+    assert_eq!(score_of(&leaderboard, "a"), Some(1));
+}
+
+#[test]
+fn veto_after_the_change_was_made_gets_the_first_answer() {
+    let mut leaderboard = Leaderboard::default();
+    let key = IdempotencyKey::new("k").unwrap();
+    let rules = RulesChange::default();
+    let set = Change::SetBoard { board: "b", presence: Presence::Either, rules };
+    for veto in [None, Some(Refusal::TooManyBoards)] {
+        let command = set.encode_v3(Some(&key), ALWAYS, veto);
+        let replies = leaderboard.apply_change(at(1), Timestamp(1), &command);
+        assert_eq!(replies.outcomes, Err(Outcome::BoardCreated));
+    }
+}
+
+/// Logs have such entries, and must replay to the state that they had.
+#[test]
+fn refused_change_of_version_2_is_decided_anew() {
     let mut leaderboard = Leaderboard::default();
     let remove = Change::RemovePlayer { board: None, player: "a" };
     let refused = change(&mut leaderboard, 1, Some("k"), ALWAYS, &remove);
@@ -124,6 +153,23 @@ fn a_refused_change_of_a_player_is_decided_anew() {
         (removed.replayed, removed.outcomes),
         (false, Err(Outcome::PlayerRemoved { boards: 1 }))
     );
+}
+
+/// Index, timestamp and command of the entries in a log that commit `706cc769` wrote, and the digest
+/// that it reported. The log has a deletion that is refused, and later made under the same key.
+#[test]
+fn log_of_version_2_replays_to_the_digest_that_it_had() {
+    let mut leaderboard = Leaderboard::default();
+    for entry in include_str!("version_2.txt").lines() {
+        let [index, time, hex] = entry.split(' ').collect::<Vec<_>>()[..] else {
+            panic!("{entry}")
+        };
+        let byte = |at| u8::from_str_radix(&hex[at..at + 2], 16).unwrap();
+        let command: Vec<u8> = (0..hex.len()).step_by(2).map(byte).collect();
+        let (position, time) = (at(index.parse().unwrap()), Timestamp(time.parse().unwrap()));
+        leaderboard.apply_change(position, time, &command);
+    }
+    assert_eq!(leaderboard.digest().to_string(), "0b42bf82407085400b729cadb56d7f1b");
 }
 
 /// A snapshot does not tell who was removed before it, and this node's disk may have the name.

@@ -4,10 +4,11 @@
 //!
 //! | bytes | |
 //! |---|---|
-//! | 1 | version: 1 or 2 |
+//! | 1 | version: 1, 2 or 3 |
 //! | 1 | kind |
 //! | text | the idempotency key; empty if there is none |
-//! | condition | version 2 only: the [state](crate::log::condition) in which the change is wanted |
+//! | condition | from version 2 on: the [state](crate::log::condition) in which the change is wanted |
+//! | 1 | from version 3 on: the [`Refusal`] with which the proposing node vetoes the change, or 0 |
 //! | text, text, number | 2, *submit*: the board, the season that must be open (empty if it does not matter), how many scores follow |
 //! | text, 8, number and bytes | of each score: the player, the score, the length of its metadata, the metadata |
 //! | text, 1, rules | 3, *set a board*: its name, 0 if it must exist, 1 if it may, 2 if it must not; and its [rules](crate::rules) |
@@ -20,9 +21,10 @@
 //! | text, text | 10, *rename a player*: the name before, the new name |
 //! | text, text, text | 11, *remove a player from a season*: the board, the season, the player |
 //!
-//! Version 1 remembers refusals under the idempotency key, and each of several scores under a key of
-//! its own. Version 2 remembers only refusals of scores, and several scores in one record. Version 1
-//! creates at most 1,000 boards, and removes at most 100,000 players when it lowers a `capacity`.
+//! Versions 1 and 3 remember every refusal under the idempotency key, version 2 only those of
+//! scores. Version 1 remembers each of several scores under a key of its own, the others have one
+//! record for all. Version 1 creates at most 1,000 boards, and removes at most 100,000 players when
+//! it lowers a `capacity`.
 //!
 //! No bytes follow. A *number* is a varint: seven bits in each byte, the lowest first.
 
@@ -35,7 +37,8 @@ use crate::encoding::codec::{self, DecodeError, Reader};
 use crate::encoding::digest::{Digest, Mark};
 use crate::idempotency::{Asked, IdempotencyKey};
 use crate::log::condition::Condition;
-use crate::log::{VERSION, VERSION_2};
+use crate::log::{VERSION, VERSION_2, VERSION_3};
+use crate::reply::Refusal;
 use crate::rules::{METADATA_BYTES_MAX, RulesChange};
 use crate::types;
 
@@ -169,6 +172,24 @@ impl<'a> Change<'a> {
         let mut bytes = vec![VERSION_2, self.kind()];
         codec::put_short_text(&mut bytes, key.map_or("", IdempotencyKey::as_str));
         condition.put(&mut bytes);
+        self.put(&mut bytes);
+        bytes.into()
+    }
+
+    /// Encodes the change in version 3, which all members must know. With a `veto`, the change is
+    /// not made, and that refusal is remembered under the key, unless the key has a decision already.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn encode_v3(
+        &self,
+        key: Option<&IdempotencyKey>,
+        condition: &Condition,
+        veto: Option<Refusal>,
+    ) -> Bytes {
+        let mut bytes = vec![VERSION_3, self.kind()];
+        codec::put_short_text(&mut bytes, key.map_or("", IdempotencyKey::as_str));
+        condition.put(&mut bytes);
+        bytes.put_u8(veto.map_or(0, |refusal| refusal as u8));
         self.put(&mut bytes);
         bytes.into()
     }
@@ -315,23 +336,25 @@ pub(crate) struct ChangeCommand<'a> {
     pub(crate) asked: Option<Asked<'a>>,
     pub(crate) condition: Condition,
     pub(crate) change: Change<'a>,
-    /// Whether the command has version 1.
-    pub(crate) is_v1: bool,
+    pub(crate) veto: Option<Refusal>,
+    pub(crate) version: u8,
 }
 
 impl<'a> ChangeCommand<'a> {
     /// Like [`Change::decode`].
     pub(crate) fn read(bytes: &'a [u8]) -> Result<Self, DecodeError> {
         let mut reader = Reader(bytes);
-        let is_v1 = match reader.u8()? {
-            VERSION => true,
-            VERSION_2 => false,
-            version => return Err(DecodeError::UnknownVersion(version)),
-        };
+        let version = reader.u8()?;
+        if !(VERSION..=VERSION_3).contains(&version) {
+            return Err(DecodeError::UnknownVersion(version));
+        }
         let kind = reader.u8()?;
         let key = reader.short_text()?;
-        let condition = if is_v1 { Condition::Always } else { Condition::read(&mut reader)? };
-        // The same request has the same bytes, in both versions.
+        let condition =
+            if version >= VERSION_2 { Condition::read(&mut reader)? } else { Condition::Always };
+        let veto = if version >= VERSION_3 { reader.u8()? } else { 0 };
+        let veto = (veto != 0).then(|| Refusal::of(veto)).transpose()?;
+        // The same request has the same bytes, in all versions.
         let fingerprint = xxh3_128(reader.0) ^ u128::from(kind);
         let asked = match key {
             "" => None,
@@ -343,7 +366,10 @@ impl<'a> ChangeCommand<'a> {
         };
         let change = Change::read(kind, &mut reader)?;
         reader.end()?;
-        Ok(Self { asked, condition, change, is_v1 })
+        if veto.is_some() && matches!(change, Change::Submit { .. } | Change::SetTime { .. }) {
+            return Err(DecodeError::Damaged("this kind of change has no veto"));
+        }
+        Ok(Self { asked, condition, change, veto, version })
     }
 }
 

@@ -15,7 +15,7 @@
 //! | 16 | the fingerprint of the request; only if there is a key |
 //!
 //! No bytes follow. A node that finds an unknown version or kind in its log stops there until it is
-//! upgraded: otherwise its state would differ. So nodes propose version 2, which only
+//! upgraded: otherwise its state would differ. So nodes propose a later version, which only
 //! [changes](crate::log::change) have, when all members have said that they know it.
 
 use bytes::{BufMut, Bytes};
@@ -23,7 +23,7 @@ use xxhash_rust::xxh3::xxh3_128;
 
 use crate::encoding::codec::{self, DecodeError, Reader};
 use crate::idempotency::{Asked, Idempotency, IdempotencyKey};
-use crate::log::{VERSION, VERSION_2, change};
+use crate::log::{VERSION, VERSION_2, VERSION_3, change};
 use crate::types::{self, BoardId, Player, Score};
 
 const KIND_ADD_VOTE: u8 = 1;
@@ -108,8 +108,8 @@ impl Command {
 pub(crate) fn is_known(bytes: &[u8]) -> bool {
     match bytes {
         [VERSION, kind, ..] => (KIND_ADD_VOTE..=change::KIND_MAX).contains(kind),
-        [VERSION_2, kind, ..] => (KIND_ADD_VOTE + 1..=change::KIND_MAX).contains(kind),
-        [] | [VERSION | VERSION_2] => true,
+        [VERSION_2 | VERSION_3, kind, ..] => (KIND_ADD_VOTE + 1..=change::KIND_MAX).contains(kind),
+        [] | [VERSION..=VERSION_3] => true,
         [_, ..] => false,
     }
 }
@@ -117,7 +117,7 @@ pub(crate) fn is_known(bytes: &[u8]) -> bool {
 /// Whether the command is a vote, and not a [`Change`](crate::log::change::Change).
 #[doc(hidden)]
 pub fn is_vote(bytes: &[u8]) -> bool {
-    !matches!(bytes, [VERSION | VERSION_2, kind, ..] if *kind > KIND_ADD_VOTE)
+    !matches!(bytes, [VERSION..=VERSION_3, kind, ..] if *kind > KIND_ADD_VOTE)
 }
 
 /// A borrowed [`AddVote`]: all that is needed to apply it, without an allocation.
@@ -244,7 +244,9 @@ pub(crate) mod tests {
             (b"\x02\x0b", true),
             (b"\x02\x0c", false),
             (b"\x02\x01", false),
-            (b"\x03\x02", false),
+            (b"\x03\x0b", true),
+            (b"\x03\x01", false),
+            (b"\x04\x02", false),
         ] {
             assert_eq!(is_known(command), known, "{command:?}");
         }

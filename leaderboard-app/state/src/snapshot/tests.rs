@@ -39,12 +39,13 @@ fn steps(count: usize) -> impl Strategy<Value = Vec<Step>> {
     let vote = (0_u64..12, "[a-e]", delta, key())
         .prop_map(|(pause, player, delta, key)| (pause, added(&player, delta, key.as_deref())));
     let pause = prop_oneof![4 => 0_u64..12, 1 => 0_u64..3_000_000_000];
-    let change = (pause, changes(), key(), 0..4).prop_map(|(pause, change, key, version)| {
+    let change = (pause, changes(), key(), 0..6).prop_map(|(pause, change, key, version)| {
         let key = key.map(|key| IdempotencyKey::new(&key).unwrap());
         let bytes = match version {
             0 => change.change().encode(key.as_ref()),
             1 => change.change().encode_v2(key.as_ref(), &Condition::Exists),
-            _ => change.change().encode_v2(key.as_ref(), &Condition::Always),
+            2 | 3 => change.change().encode_v2(key.as_ref(), &Condition::Always),
+            _ => change.change().encode_v3(key.as_ref(), &Condition::Always, None),
         };
         (pause, bytes)
     });

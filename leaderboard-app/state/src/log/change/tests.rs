@@ -99,7 +99,7 @@ proptest! {
 
     /// A client may repeat a request while the nodes are upgraded.
     #[test]
-    fn both_versions_of_a_request_have_one_fingerprint(
+    fn all_versions_of_a_request_have_one_fingerprint(
         change in changes(),
         digests in prop::option::of(prop::collection::vec(any::<u128>(), 0..3)),
     ) {
@@ -112,10 +112,14 @@ proptest! {
         prop_assert!(crate::log::command::is_known(&second));
         prop_assert!(!crate::log::command::is_vote(&second));
         let (first, second) = (ChangeCommand::read(&first).unwrap(), ChangeCommand::read(&second).unwrap());
+        let third = change.change().encode_v3(Some(&key), &condition, None);
+        prop_assert!(crate::log::command::is_known(&third) && !crate::log::command::is_vote(&third));
+        let third = ChangeCommand::read(&third).unwrap();
+        prop_assert_eq!((third.asked, &third.change, &third.condition), (first.asked, &first.change, &condition));
         prop_assert_eq!(first.asked, second.asked);
         prop_assert_eq!(first.change, second.change);
         prop_assert_eq!((first.condition, second.condition), (Condition::Always, condition));
-        prop_assert!(first.is_v1 && !second.is_v1);
+        prop_assert_eq!([first.version, second.version, third.version], [1, 2, 3]);
     }
 
     #[test]
@@ -183,6 +187,9 @@ fn they_stay_readable() {
     let set = Change::SetScore { board: "b", season: Some("s"), score };
     let bytes = b"\x02\x09\x00\x00\x01b\x01s\x01a\x02\0\0\0\0\0\0\0\0";
     assert_eq!(&set.encode_v2(None, &always)[..], bytes);
+    let vetoed =
+        Change::DeleteBoard { board: "b" }.encode_v3(None, &exists, Some(Refusal::TooManyBoards));
+    assert_eq!(&vetoed[..], b"\x03\x04\x00\x01\x07\x01b");
     let rename = Change::RenamePlayer { player: "a", to: "z" };
     assert_eq!(&rename.encode_v2(None, &exists)[..], b"\x02\x0a\x00\x01\x01a\x01z");
     let remove = Change::RemoveFromSeason { board: "b", season: "s", player: "a" };
