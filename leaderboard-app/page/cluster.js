@@ -193,8 +193,12 @@ function votedFor({ node: id, term, role, events = [] }) {
   return vote?.candidate ?? (role === "leader" || role === "candidate" ? id : undefined);
 }
 
-function fromSilence(id, { address, error, healthy, since_ms: since }) {
+function fromSilence(id, { address, error, healthy, foreign, since_ms: since }) {
   const doc = lastSeen.get(id);
+  if (foreign) {
+    const note = "A node of another cluster answers at this address. The balancer does not use it.";
+    return { id, address, state: "down", role: "other cluster", lag: null, note, ...numbers(doc) };
+  }
   const time = healthy === false && since >= 1000 ? ` for ${duration(since)}` : "";
   // Of a chain of causes the last one says it: "Connection refused"; "no answer" is said already.
   const last = String(error ?? "").split(": ").pop();

@@ -19,7 +19,8 @@
 //!    `tried` interprets their answers; `budget` limits retries; `reply` streams the answer to the
 //!    client.
 //! 5. `nodes` and `health` track which nodes answer, from requests and from probes; `ejection`
-//!    holds the result for one node; `rotation` picks the next node; `members` notices nodes that
+//!    holds the result for one node; `rotation` picks the next node; `cluster` keeps nodes of other
+//!    clusters out; `members` notices nodes that
 //!    join or leave the cluster.
 //! 6. `status` and `meters` serve `GET /lb/status`, `GET /lb/cluster` and `GET /lb/metrics`.
 //!    `launcher` connects to `leaderboard cluster`, if that has started the balancer.
@@ -29,6 +30,7 @@
 
 mod budget;
 mod client;
+mod cluster;
 mod config;
 mod counters;
 mod ejection;

@@ -187,6 +187,7 @@ impl Node {
             streams,
             disk: DiskRoom::default(),
             commands: 1.into(),
+            cluster_id: OnceLock::new(),
             erasure: Erasure::new(raft.clone()),
         });
         begin_duties(&api, data_dir);

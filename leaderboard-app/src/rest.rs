@@ -6,8 +6,8 @@
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use ::metrics::Counter;
@@ -22,7 +22,8 @@ use tracing::{Instrument as _, debug, debug_span};
 use crate::edge::body::{Body, Request, Response};
 use crate::edge::connection::framing::FramingError;
 use crate::edge::headers::{
-    CONSISTENCY, IDEMPOTENCY_REPLAYED, RAFT_INDEX, RAFT_LEADER, RAFT_NODE, RAFT_TERM, REQUEST_ID,
+    CONSISTENCY, IDEMPOTENCY_REPLAYED, RAFT_CLUSTER, RAFT_INDEX, RAFT_LEADER, RAFT_NODE, RAFT_TERM,
+    REQUEST_ID, UNKNOWN_CLUSTER,
 };
 use crate::edge::protection::{Guard, Scope, preflight_answer};
 use crate::edge::request_id;
@@ -64,7 +65,7 @@ pub(crate) use backup::BACKUPS_MAX;
 pub(crate) use boards::EXPORTS_MAX;
 pub(crate) use events::LISTENERS_MAX;
 pub(crate) use params::whole_number;
-use problem::Problem;
+use problem::{Code, Problem};
 pub(crate) use stream::Streams;
 use wiring::{Meters, Routes};
 
@@ -98,6 +99,8 @@ pub(crate) struct Api {
     pub(crate) disk: DiskRoom,
     /// The newest version of commands that all members have been seen to know.
     pub(crate) commands: AtomicU32,
+    /// The id of the cluster as a header, once it is known. It never changes.
+    pub(crate) cluster_id: OnceLock<HeaderValue>,
     /// Erases removed persons from the disk.
     pub(crate) erasure: Erasure,
 }
@@ -105,6 +108,13 @@ pub(crate) struct Api {
 impl Api {
     fn is_stopping(&self) -> bool {
         *self.stopping.borrow()
+    }
+
+    fn cluster_id(&self) -> Option<&HeaderValue> {
+        self.cluster_id.get().or_else(|| {
+            let id = cluster::id_text(self.raft.status().cluster_id?.get());
+            Some(self.cluster_id.get_or_init(|| id.try_into().expect("hexadecimal digits")))
+        })
     }
 
     /// Whether all members know this version of commands. An older node would stop at the first one.
@@ -187,8 +197,10 @@ impl Rest {
         let span = debug_span!("request", %method, route = route.pattern, path, id = name);
         let visit = self.guard.visit(&request);
         let (key, scope) = (request.headers().get(AUTHORIZATION).cloned(), route.scope(method));
-        let admitted = self.guard.admit(peer, request.headers(), scope);
-        let admitted = admitted.map_err(Problem::denied);
+        // Before the API key, which another cluster would not know.
+        let admitted = self.check_cluster(&request, route).and_then(|()| {
+            self.guard.admit(peer, request.headers(), scope).map_err(Problem::denied)
+        });
         let admitted = admitted.and_then(|()| self.check_origin(&request, scope));
         let response = match admitted {
             _ if visit.only_asks() => Ok(preflight_answer()),
@@ -206,6 +218,11 @@ impl Rest {
         if let Some(leader) = leader {
             headers.insert(RAFT_LEADER, leader.get().into());
         }
+        if (status == StatusCode::MISDIRECTED_REQUEST || route.pattern == routes::READYZ.pattern)
+            && let Some(id) = self.api.cluster_id()
+        {
+            headers.insert(RAFT_CLUSTER, id.clone());
+        }
         if status == StatusCode::METHOD_NOT_ALLOWED {
             headers.insert(ALLOW, self.routes.allowed(route));
         }
@@ -222,6 +239,30 @@ impl Rest {
         debug!(parent: &span, status = response.status().as_u16(), "answered");
         self.meters.answered(route, response.status(), begin.elapsed());
         response
+    }
+
+    /// Refuses a request that names a cluster, unless it is this node's.
+    fn check_cluster(&self, request: &Request, path: &routes::Path) -> Result<(), Problem> {
+        let Some(meant) = request.headers().get(RAFT_CLUSTER) else { return Ok(()) };
+        // Operators need these most while there is no leader.
+        let is_about_node = || {
+            let about = [&routes::CLUSTER, &routes::CLUSTER_EVENTS, &routes::METRICS];
+            path.scope(request.method()).is_none()
+                || about.iter().any(|route| route.pattern == path.pattern)
+        };
+        match self.api.cluster_id() {
+            Some(own) if own == meant => Ok(()),
+            Some(_) => {
+                let detail = "This node belongs to another cluster than the one in Raft-Cluster.";
+                Err(Problem::try_again(Code::WrongCluster, detail))
+            }
+            None if meant == UNKNOWN_CLUSTER || is_about_node() => Ok(()),
+            None => {
+                let detail = "This node needs a leader to learn which cluster it belongs to; \
+                    check that a majority of the nodes is running.";
+                Err(Problem::try_again(Code::NoLeader, detail))
+            }
+        }
     }
 
     /// Refuses an operator's request that comes from a page of another site.

@@ -15,6 +15,7 @@ use hyper_util::rt::{TokioExecutor, TokioTimer};
 
 use crate::edge::address::NodeAddress;
 use crate::edge::connector::Connector;
+use crate::edge::headers::RAFT_CLUSTER;
 
 /// Idle connections kept per node.
 const IDLE_CONNECTIONS_MAX: usize = 64;
@@ -52,17 +53,18 @@ impl NodeClient {
         self.http.request(request).await
     }
 
-    /// Sends a `GET` request of the balancer itself, with the API key of a client.
+    /// Sends a `GET` request of the balancer itself, with the API key of a client, and for the nodes
+    /// of one cluster only.
     pub(super) async fn get(
         &self,
         node: &NodeAddress,
         target: &'static str,
         key: Option<HeaderValue>,
+        cluster: Option<HeaderValue>,
     ) -> Result<Response<Incoming>, legacy::Error> {
         let mut request = Request::new(Full::default());
-        if let Some(key) = key {
-            request.headers_mut().insert(AUTHORIZATION, key);
-        }
+        request.headers_mut().extend(key.map(|key| (AUTHORIZATION, key)));
+        request.headers_mut().extend(cluster.map(|id| (RAFT_CLUSTER, id)));
         self.send(node, PathAndQuery::from_static(target), request).await
     }
 }

@@ -6,6 +6,7 @@
 //! | what happened                        | certain?             | then                         | counts  |
 //! |--------------------------------------|----------------------|------------------------------|---------|
 //! | no connection to the node            | it has not seen it   | next node                    | no      |
+//! | 421: not a node of this cluster      | it has not acted     | next node                    | no      |
 //! | connection broke, or no answer       | it may have acted    | next node, under the same key| yes     |
 //! | 503 or 504 with `retry: safe`        | it has not acted     | next node                    | yes (*) |
 //! | 503 or 504, `retry: same_key_only`   | it may have acted    | next node, under the same key| yes     |
@@ -34,6 +35,7 @@ use tracing::debug;
 
 use super::budget::RetryBudgets;
 use super::client::{NodeClient, describe};
+use super::cluster::{Claim, FOREIGN};
 use super::config::{BalancerConfig, WritesTo};
 use super::nodes::{Late, Node, Nodes};
 use super::problem::{Code, Outcome, Problem};
@@ -107,7 +109,7 @@ impl Forwarder {
     }
 
     /// Returns a node's answer, or a problem if there is none.
-    pub(super) async fn forward(&self, request: &ClientRequest) -> Response<ReplyBody> {
+    pub(super) async fn forward(&self, request: &mut ClientRequest) -> Response<ReplyBody> {
         self.budgets.of(request.is_write()).count_request(Instant::now());
         let mut response = self.try_until_answered(request).await;
         if let Some(key) = &request.given_key {
@@ -120,10 +122,11 @@ impl Forwarder {
         response
     }
 
-    async fn try_until_answered(&self, request: &ClientRequest) -> Response<ReplyBody> {
+    async fn try_until_answered(&self, request: &mut ClientRequest) -> Response<ReplyBody> {
         let no_key_helps = request.is_write() && !request.may_be_sent_twice();
         let mut tries = Tries { no_key_helps, ..Tries::default() };
         let mut round = self.nodes.round_from(self.preferred(request));
+        let mut has_cluster = false;
         loop {
             let Some(node) = round.next() else {
                 if !tries.another_round_may_help() {
@@ -144,6 +147,12 @@ impl Forwarder {
                 return tries.last_word();
             }
             tries.count += 1;
+            // Only the cluster that may have applied a write knows its key.
+            if !(tries.may_be_applied && has_cluster) {
+                let cluster = self.nodes.cluster();
+                has_cluster = cluster.is_some();
+                request.aim_at(cluster);
+            }
             // A request that cannot be sent again gets all the remaining time, and so does a whole
             // file: another node would have to begin again.
             let has_all = no_key_helps || request.brings_file();
@@ -195,6 +204,11 @@ impl Forwarder {
                 tries.last_refusal = Some(refused);
                 &self.retries.refused
             }
+            Tried::Misdirected(_) => {
+                let error = "the node does not belong to the cluster that most nodes name";
+                tries.last_error.get_or_insert_with(|| error.to_owned());
+                &self.retries.refused
+            }
             Tried::Unreachable(error) => {
                 tries.last_error = Some(error);
                 &self.retries.unreachable
@@ -216,6 +230,10 @@ impl Forwarder {
         limit: Duration,
         late: &mut Vec<Late>,
     ) -> Tried {
+        // It would refuse the request, but should not see the client's API key either.
+        if self.nodes.is_foreign(node) {
+            return Tried::Unreachable(format!("{}: {FOREIGN}", node.address()));
+        }
         let attempt = node.start_try();
         let waiting = node.wait();
         let tried = tokio::select! {
@@ -232,11 +250,21 @@ impl Forwarder {
             let error = format!("no answer within {limit:?}");
             if had_its_time {
                 attempt.failed(&error);
+                self.nodes.hear_claim(node, Claim::Nothing);
             }
             return Tried::Broken(error);
         };
         match &tried {
-            Tried::Unreachable(error) | Tried::Broken(error) => attempt.failed(error),
+            Tried::Unreachable(error) | Tried::Broken(error) => {
+                attempt.failed(error);
+                self.nodes.hear_claim(node, Claim::Nothing);
+            }
+            Tried::Misdirected(claim) => {
+                self.nodes.hear_claim(node, claim.clone());
+                if self.nodes.is_foreign(node) {
+                    node.mark_down(FOREIGN);
+                }
+            }
             Tried::Answered(_) | Tried::Refused(_) => match tried.trouble() {
                 Some(StatusCode::GATEWAY_TIMEOUT) if had_its_time => late.push(attempt.late()),
                 Some(StatusCode::GATEWAY_TIMEOUT) | None => attempt.answered(),

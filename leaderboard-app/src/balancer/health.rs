@@ -5,10 +5,12 @@ use std::time::Duration;
 
 use http::StatusCode;
 use tokio::time::{sleep, timeout};
+use tracing::warn;
 
 use super::client::{NodeClient, describe};
+use super::cluster::{Claim, FOREIGN};
 use super::config::BalancerConfig;
-use super::nodes::Node;
+use super::nodes::{Node, Nodes};
 
 /// Probes check whether the node can serve its own state. Linearizable reads are the wrong test: a
 /// node without a leader is not down, and refuses requests in a way that the balancer understands.
@@ -22,8 +24,14 @@ const BACK_OFF_MIN: Duration = Duration::from_millis(100);
 const BACK_OFF_MAX: Duration = Duration::from_secs(1);
 
 /// Probes one node until it is no longer in use.
-pub(super) async fn probe(node: Arc<Node>, client: NodeClient, config: BalancerConfig) {
+pub(super) async fn probe(
+    node: Arc<Node>,
+    nodes: Arc<Nodes>,
+    client: NodeClient,
+    config: BalancerConfig,
+) {
     let mut back_off = BACK_OFF_MIN;
+    let mut was_foreign = false;
     while !node.is_done() {
         if node.is_healthy() {
             back_off = BACK_OFF_MIN;
@@ -35,7 +43,14 @@ pub(super) async fn probe(node: Arc<Node>, client: NodeClient, config: BalancerC
             sleep(back_off).await;
             back_off = (back_off * 2).min(BACK_OFF_MAX);
         }
-        match probe_once(&node, &client, config.probe_timeout).await {
+        let probed = probe_once(&node, &nodes, &client, config.probe_timeout).await;
+        let is_foreign = matches!(probed, Probed::Foreign);
+        if is_foreign && !was_foreign {
+            let its_cluster = node.cluster_id();
+            warn!(node = %node.address(), its_cluster, "not using a node of another cluster");
+        }
+        was_foreign = is_foreign;
+        match probed {
             Probed::Ready => {
                 node.mark_not_silent();
                 node.mark_healthy();
@@ -45,15 +60,23 @@ pub(super) async fn probe(node: Arc<Node>, client: NodeClient, config: BalancerC
                 node.mark_down(&error);
             }
             Probed::Silent(error) => node.mark_silent(&error),
+            // This also ends the streams that clients follow there.
+            Probed::Foreign => node.mark_silent(FOREIGN),
         }
     }
 }
 
 /// Checks once whether the node is ready.
-pub(super) async fn check(node: &Node, client: &NodeClient, limit: Duration) -> Result<(), String> {
-    match probe_once(node, client, limit).await {
+pub(super) async fn check(
+    node: &Node,
+    nodes: &Nodes,
+    client: &NodeClient,
+    limit: Duration,
+) -> Result<(), String> {
+    match probe_once(node, nodes, client, limit).await {
         Probed::Ready => Ok(()),
         Probed::NotReady(error) | Probed::Silent(error) => Err(error),
+        Probed::Foreign => Err(FOREIGN.to_owned()),
     }
 }
 
@@ -65,10 +88,17 @@ enum Probed {
     NotReady(String),
     /// The node will not finish the requests that it has.
     Silent(String),
+    /// The node belongs to another cluster.
+    Foreign,
 }
 
-async fn probe_once(node: &Node, client: &NodeClient, limit: Duration) -> Probed {
-    match timeout(limit, client.get(node.address(), PROBE_TARGET, None)).await {
+async fn probe_once(node: &Node, nodes: &Nodes, client: &NodeClient, limit: Duration) -> Probed {
+    let answer = timeout(limit, client.get(node.address(), PROBE_TARGET, None, None)).await;
+    let claim =
+        if let Ok(Ok(answer)) = &answer { Claim::of(answer.headers()) } else { Claim::Nothing };
+    nodes.hear_claim(node, claim);
+    match answer {
+        _ if nodes.is_foreign(node) => Probed::Foreign,
         Err(_) => Probed::Silent(format!("no answer to a probe within {limit:?}")),
         Ok(Err(error)) => Probed::Silent(describe(&error)),
         Ok(Ok(response)) if response.status() == StatusCode::OK => {

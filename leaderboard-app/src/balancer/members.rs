@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use serde::Deserialize;
+use serde_json::Value;
 use tokio::net::lookup_host;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
@@ -138,7 +139,12 @@ impl Members {
     }
 
     fn probe(&self, node: &Arc<Node>) -> impl Future<Output = ()> + Send + use<> {
-        health::probe(Arc::clone(node), self.client.clone(), self.config.clone())
+        health::probe(
+            Arc::clone(node),
+            Arc::clone(&self.nodes),
+            self.client.clone(),
+            self.config.clone(),
+        )
     }
 
     /// Asks all nodes that answer who the members are.
@@ -151,10 +157,18 @@ impl Members {
             }
             let (address, client) = (node.address().clone(), self.client.clone());
             let (key, limit) = (self.config.nodes_key.clone(), self.config.probe_timeout);
-            answers.spawn(async move { describe_itself(&address, &client, key, limit).await.ok() });
+            let cluster = self.nodes.cluster();
+            answers.spawn(async move {
+                describe_itself(&address, &client, key, cluster, limit).await.ok()
+            });
         }
         let answers = answers.join_all().await;
-        let read = |answer| serde_json::from_value(answer).ok();
+        // A node that does not know its cluster yet may be describing another one.
+        let has_cluster = self.nodes.cluster().is_some();
+        let is_unsure = |it: &Value| has_cluster && it.get("cluster_id") == Some(&Value::Null);
+        let read = |it| {
+            Some(it).filter(|it| !is_unsure(it)).and_then(|it| serde_json::from_value(it).ok())
+        };
         MemberReports {
             asked,
             descriptions: answers.into_iter().flatten().filter_map(read).collect(),
@@ -196,7 +210,7 @@ impl Members {
             return Err("no node can have this HTTP address: set its --advertise-http".to_owned());
         }
         let node = Node::new(address, &self.connector, None);
-        health::check(&node, &self.client, self.config.probe_timeout).await?;
+        health::check(&node, &self.nodes, &self.client, self.config.probe_timeout).await?;
         match node.id() {
             Some(id) if id == place.id => Ok(node),
             _ => Err("another server answers at its HTTP address".to_owned()),

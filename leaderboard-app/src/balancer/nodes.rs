@@ -9,6 +9,7 @@ use http::{HeaderMap, HeaderName, HeaderValue};
 use tokio::sync::{Notify, watch};
 use tracing::{info, warn};
 
+use super::cluster::{self, Claim};
 use super::counters::Counted;
 use super::ejection::{Availability, EjectionState, FIRST_SHARE, Transition};
 use super::rotation;
@@ -30,6 +31,8 @@ pub(super) struct Nodes {
     turn: AtomicUsize,
     /// The number of the leader, as the nodes report it; 0 while none is known.
     leader: AtomicU64,
+    /// The id of the cluster that the balancer serves, once it is known.
+    cluster: RwLock<Option<HeaderValue>>,
     /// Slow start: how long a node's share of the requests grows after its return.
     slow_start: Duration,
 }
@@ -46,6 +49,7 @@ impl Nodes {
             all: RwLock::new(all),
             turn: AtomicUsize::new(0),
             leader: AtomicU64::new(0),
+            cluster: RwLock::default(),
             slow_start,
         }
     }
@@ -68,6 +72,31 @@ impl Nodes {
         }
         // 0 if the node knows no leader.
         self.leader.store(number(headers, &RAFT_LEADER).unwrap_or(0), Ordering::Relaxed);
+    }
+
+    /// The id of the cluster that the balancer serves, if it is known.
+    pub(super) fn cluster(&self) -> Option<HeaderValue> {
+        self.cluster.read().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    /// Records what a node says about its cluster, and elects the cluster to serve.
+    pub(super) fn hear_claim(&self, node: &Node, claim: Claim) {
+        let mut served = self.cluster.write().unwrap_or_else(PoisonError::into_inner);
+        *node.claim() = claim;
+        let claims: Vec<_> = self.all().iter().map(|node| node.claim().clone()).collect();
+        let Some(id) = cluster::elect(&claims, served.is_none()) else { return };
+        let before = served.replace(id.clone());
+        drop(served);
+        if let Some(before) = before.filter(|before| before != id) {
+            let (before, now) = (cluster::text(&before), cluster::text(id));
+            warn!(before, now, "most nodes belong to another cluster now: serving that one");
+        }
+    }
+
+    /// Whether the node has named another cluster than the one that the balancer serves.
+    pub(super) fn is_foreign(&self, node: &Node) -> bool {
+        let served = self.cluster.read().unwrap_or_else(PoisonError::into_inner);
+        node.claim().id().zip(served.as_ref()).is_some_and(|(its, served)| its != served)
     }
 
     /// The leader, if it is known and healthy.
@@ -144,6 +173,7 @@ pub(super) struct Node {
     address: NodeAddress,
     /// The node's number in the cluster; 0 until it has answered.
     id: AtomicU64,
+    claim: Mutex<Claim>,
     /// The node answers, but knows no leader.
     has_no_leader: AtomicBool,
     /// The node is no longer in use. It may still have requests.
@@ -171,6 +201,7 @@ impl Node {
         Self {
             address,
             id: AtomicU64::new(id.unwrap_or(0)),
+            claim: Mutex::default(),
             has_no_leader: AtomicBool::new(false),
             has_left: watch::Sender::new(false),
             trunk_slot: TrunkSlot::new(connector.clone()),
@@ -193,6 +224,16 @@ impl Node {
     /// The node's number in the cluster, if it has told it.
     pub(super) fn id(&self) -> Option<u64> {
         Some(self.id.load(Ordering::Relaxed)).filter(|id| *id != 0)
+    }
+
+    /// The id of the node's cluster, if it has told it.
+    pub(super) fn cluster_id(&self) -> Option<String> {
+        self.claim().id().map(cluster::text)
+    }
+
+    fn claim(&self) -> MutexGuard<'_, Claim> {
+        // A claim is always replaced as a whole.
+        self.claim.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Ends the streams that clients follow at this node, because it is no longer in use.

@@ -21,7 +21,9 @@ use super::origin::Origin;
 use super::problem::{Code, Problem};
 use super::session::Session;
 use crate::edge::duration::parse_request_timeout;
-use crate::edge::headers::{CONSISTENCY, IDEMPOTENCY_KEY, REQUEST_TIMEOUT};
+use crate::edge::headers::{
+    CONSISTENCY, IDEMPOTENCY_KEY, RAFT_CLUSTER, REQUEST_TIMEOUT, UNKNOWN_CLUSTER,
+};
 use crate::routes::{self, Kind};
 
 const ALLOWED_METHODS: &str = "GET, HEAD, POST, PUT, PATCH, DELETE, OPTIONS";
@@ -58,6 +60,11 @@ impl ClientRequest {
         self.is_write()
             || self.headers.get(CONSISTENCY).is_some_and(|level| level == "leader")
             || parameters().any(|parameter| parameter == "consistency=leader")
+    }
+
+    /// Has only the nodes of this cluster accept the request.
+    pub(super) fn aim_at(&mut self, cluster: Option<HeaderValue>) {
+        self.headers.insert(RAFT_CLUSTER, cluster.unwrap_or(UNKNOWN_CLUSTER));
     }
 
     /// The time until the deadline.

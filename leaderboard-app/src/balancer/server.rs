@@ -185,8 +185,8 @@ async fn answer(
     let _counted = Counted::new(&counters.in_flight);
     let key = request.headers().get(AUTHORIZATION).cloned();
     match request::admit(request, origin, &shared.config, &shared.bodies, &shared.keys).await {
-        Ok(request) => {
-            let answer = shared.forwarder.forward(&request).await;
+        Ok(mut request) => {
+            let answer = shared.forwarder.forward(&mut request).await;
             let kind = answer.headers().get(CONTENT_TYPE).map(HeaderValue::as_bytes);
             if kind.is_none_or(|kind| !kind.starts_with(b"text/event-stream")) {
                 return answer;

@@ -15,6 +15,7 @@ use tokio::time::timeout;
 
 use super::budget::{BudgetNow, WINDOW};
 use super::client::{NodeClient, describe};
+use super::cluster;
 use super::config::BalancerConfig;
 use super::counters::Counters;
 use super::ejection::Availability;
@@ -66,6 +67,8 @@ struct Overview {
 
 #[derive(Serialize)]
 struct BalancerStatus {
+    /// The cluster that the balancer serves.
+    cluster_id: Option<String>,
     uptime_ms: u64,
     connections: usize,
     in_flight: usize,
@@ -108,6 +111,9 @@ struct NodeStatus {
     tries: u64,
     failures: u64,
     last_error: Option<String>,
+    cluster_id: Option<String>,
+    /// Whether it belongs to another cluster.
+    foreign: bool,
 }
 
 #[derive(Serialize)]
@@ -119,6 +125,8 @@ struct NodeOverview {
     healthy: bool,
     /// How long it has been healthy or not.
     since_ms: u64,
+    /// Whether it belongs to another cluster.
+    foreign: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     cluster: Option<Value>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -182,6 +190,8 @@ impl Status {
                 tries: now.tries,
                 failures: now.failures,
                 last_error: now.ejection.last_error,
+                cluster_id: node.cluster_id(),
+                foreign: forwarder.nodes().is_foreign(node),
             }
         });
         let document = StatusDocument { nodes: nodes.collect(), balancer: self.own(forwarder) };
@@ -202,9 +212,10 @@ impl Status {
         for (index, node) in all.iter().enumerate() {
             let (address, client) = (node.address().clone(), forwarder.client().clone());
             let (limit, key) = (self.probe_timeout, key.cloned());
-            asked.spawn(
-                async move { (index, describe_itself(&address, &client, key, limit).await) },
-            );
+            let cluster = forwarder.nodes().cluster();
+            asked.spawn(async move {
+                (index, describe_itself(&address, &client, key, cluster, limit).await)
+            });
         }
         let mut said: Vec<_> = asked.join_all().await;
         said.sort_by_key(|(index, _)| *index);
@@ -215,6 +226,7 @@ impl Status {
                 reachable: said.is_ok(),
                 healthy: now.is_healthy(),
                 since_ms: milliseconds(now.since),
+                foreign: forwarder.nodes().is_foreign(node),
                 error: said.as_ref().err().cloned(),
                 cluster: said.ok(),
             }
@@ -230,6 +242,7 @@ impl Status {
         let retries = forwarder.retries();
         let (budgets, now) = (forwarder.budgets(), Instant::now());
         BalancerStatus {
+            cluster_id: forwarder.nodes().cluster().as_ref().map(cluster::text),
             uptime_ms: milliseconds(self.counters.started.elapsed()),
             connections: self.counters.connections.load(Ordering::Relaxed),
             in_flight: self.counters.in_flight.load(Ordering::Relaxed),
@@ -249,18 +262,22 @@ impl Status {
     }
 }
 
-/// Requests `GET /v1/cluster` from a node.
+/// Requests `GET /v1/cluster` from a node, which must belong to `cluster` if that is given.
 pub(super) async fn describe_itself(
     node: &NodeAddress,
     client: &NodeClient,
     key: Option<HeaderValue>,
+    cluster: Option<HeaderValue>,
     limit: Duration,
 ) -> Result<Value, String> {
     let asking = async {
         let answer = client
-            .get(node, routes::CLUSTER.pattern, key)
+            .get(node, routes::CLUSTER.pattern, key, cluster)
             .await
             .map_err(|error| describe(&error))?;
+        if answer.status() == StatusCode::MISDIRECTED_REQUEST {
+            return Err(cluster::FOREIGN.to_owned());
+        }
         if answer.status() != StatusCode::OK {
             return Err(format!("/v1/cluster was answered with {}", answer.status()));
         }

@@ -9,6 +9,7 @@ use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::Body;
 use serde::Deserialize;
 
+use super::cluster::Claim;
 use super::problem::{Outcome, Retry};
 use super::reply::ReplyBody;
 use super::request::{ClientRequest, remove_hop_by_hop};
@@ -27,6 +28,8 @@ pub(super) enum Tried {
     Answered(Response<ReplyBody>),
     /// With a refusal. Another node may accept the request.
     Refused(Refused),
+    /// With the node's word that the request names another cluster than its own. It has not acted.
+    Misdirected(Claim),
     /// Without a connection: the node has not seen the request.
     Unreachable(String),
     /// After the request was sent, without an answer.
@@ -54,7 +57,7 @@ impl Tried {
     /// nothing.
     pub(super) fn may_have_cost_work(&self) -> bool {
         match self {
-            Self::Answered(_) | Self::Unreachable(_) => false,
+            Self::Answered(_) | Self::Misdirected(_) | Self::Unreachable(_) => false,
             Self::Broken(_) => true,
             Self::Refused(refused) => {
                 let at_the_door = refused.response.status() == StatusCode::SERVICE_UNAVAILABLE
@@ -70,7 +73,7 @@ impl Tried {
         let response = match self {
             Self::Answered(response) => response,
             Self::Refused(refused) => &refused.response,
-            Self::Unreachable(_) | Self::Broken(_) => return None,
+            Self::Misdirected(_) | Self::Unreachable(_) | Self::Broken(_) => return None,
         };
         let status = response.status();
         let is_trouble = match status {
@@ -103,6 +106,9 @@ where
     let (mut head, body) = answer.into_parts();
     if head.status.is_informational() {
         return Tried::Broken(format!("the node answered with status {}", head.status));
+    }
+    if head.status == StatusCode::MISDIRECTED_REQUEST {
+        return Tried::Misdirected(Claim::of(&head.headers));
     }
     remove_hop_by_hop(&mut head.headers);
     head.version = Version::HTTP_11;

@@ -163,7 +163,9 @@ impl Client {
         };
         match self.describe(http, self.timeout.min(PATIENCE)).await {
             // Seen from here, the leader's address may belong to another cluster.
-            Ok((its, said)) if its.cluster == view.cluster => Ok((its, said)),
+            Ok((its, said)) if its.cluster == view.cluster && !its.has_other_id_than(&view) => {
+                Ok((its, said))
+            }
             Ok(_) | Err(_) => Ok((view, said)),
         }
     }

@@ -23,6 +23,8 @@ pub(super) struct ClusterView {
     pub(super) diverged: Option<Value>,
     // Older versions do not send these fields.
     #[serde(default)]
+    pub(super) cluster_id: Option<String>,
+    #[serde(default)]
     pub(super) links: Vec<LinkView>,
     #[serde(default)]
     pub(super) log: Option<LogView>,
@@ -82,6 +84,11 @@ impl ClusterView {
 
     pub(super) fn missing_log(&self) -> Option<&MissingView> {
         self.log.as_ref()?.missing.as_ref()
+    }
+
+    /// Whether both nodes know the ids of their clusters, and these differ.
+    pub(super) fn has_other_id_than(&self, other: &Self) -> bool {
+        self.cluster_id.as_ref().zip(other.cluster_id.as_ref()).is_some_and(|(one, two)| one != two)
     }
 
     pub(super) fn member(&self, id: u64) -> Option<&MemberView> {

@@ -1,6 +1,6 @@
 //! The names of the HTTP headers that nodes and the balancer add to the standard ones.
 
-use http::HeaderName;
+use http::{HeaderName, HeaderValue};
 
 pub(crate) const CONSISTENCY: HeaderName = HeaderName::from_static("consistency");
 pub(crate) const FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
@@ -9,6 +9,7 @@ pub(crate) const FORWARDED_PROTO: HeaderName = HeaderName::from_static("x-forwar
 pub(crate) const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
 pub(crate) const IDEMPOTENCY_RECORDED: HeaderName = HeaderName::from_static("idempotency-recorded");
 pub(crate) const IDEMPOTENCY_REPLAYED: HeaderName = HeaderName::from_static("idempotency-replayed");
+pub(crate) const RAFT_CLUSTER: HeaderName = HeaderName::from_static("raft-cluster");
 pub(crate) const RAFT_INDEX: HeaderName = HeaderName::from_static("raft-index");
 pub(crate) const RAFT_LEADER: HeaderName = HeaderName::from_static("raft-leader");
 pub(crate) const RAFT_MIN_INDEX: HeaderName = HeaderName::from_static("raft-min-index");
@@ -17,13 +18,18 @@ pub(crate) const RAFT_TERM: HeaderName = HeaderName::from_static("raft-term");
 pub(crate) const REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
 pub(crate) const REQUEST_TIMEOUT: HeaderName = HeaderName::from_static("request-timeout");
 
+/// The [`RAFT_CLUSTER`] of a balancer that does not know its cluster yet. Nodes that know theirs
+/// refuse it, and so tell the balancer.
+pub(crate) const UNKNOWN_CLUSTER: HeaderValue = HeaderValue::from_static("unknown");
+
 /// The names in most messages on a trunk. Reading one of these needs no allocation.
-pub(crate) static USUAL: [HeaderName; 11] = [
+pub(crate) static USUAL: [HeaderName; 12] = [
     CONSISTENCY,
     FORWARDED_FOR,
     FORWARDED_HOST,
     FORWARDED_PROTO,
     IDEMPOTENCY_KEY,
+    RAFT_CLUSTER,
     RAFT_INDEX,
     RAFT_LEADER,
     RAFT_NODE,

@@ -31,6 +31,8 @@ const READY_TIMEOUT: Duration = Duration::from_secs(1);
 #[derive(Serialize, JsonSchema)]
 struct Cluster {
     cluster: String,
+    /// Distinguishes clusters, also those with one name; `null` until this node belongs to one.
+    cluster_id: Option<String>,
     node: u64,
     role: String,
     leader: Option<u64>,
@@ -221,7 +223,8 @@ pub(crate) async fn cluster(api: Arc<Api>, request: Request) -> Result<Response,
         snapshot_index: raft.snapshot.map_or(0, |snapshot| snapshot.position.index.0),
         digest: digest.to_string(),
         diverged: difference.map(Diverged::from),
-        incarnation: format!("{:032x}", status.incarnation),
+        incarnation: id_text(status.incarnation),
+        cluster_id: status.cluster_id.map(|id| id_text(id.get())),
         links: links.collect(),
         boards_ahead_seconds: ahead.as_secs(),
         log: Log::of(&status.log, api.raft.missing_log(), applied),
@@ -230,6 +233,10 @@ pub(crate) async fn cluster(api: Arc<Api>, request: Request) -> Result<Response,
         events: events::last(&api),
         cluster: status.cluster,
     }))
+}
+
+pub(super) fn id_text(id: u128) -> String {
+    format!("{id:032x}")
 }
 
 fn member(
@@ -333,6 +340,7 @@ pub(super) fn describe(document: &mut Document) {
     let level = json!({ "type": "string", "enum": ["linearizable", "stale"] });
     document
         .operation(&routes::READYZ, "ready", "Is the node ready?")
+        .names_cluster()
         .query(
             "level",
             "`linearizable`: all reads and writes. `stale`: only reads of this node's own state.",
@@ -376,6 +384,7 @@ impl Cluster {
         };
         Self {
             cluster: "leaderboard".to_owned(),
+            cluster_id: Some("5d0c8e7b41f29a36c07e1b84d93f62a5".to_owned()),
             node: 1,
             role: "leader".to_owned(),
             leader: Some(1),

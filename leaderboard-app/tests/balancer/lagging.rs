@@ -84,6 +84,7 @@ impl Cluster {
             directories.push(directory);
         }
         until("a leader", || nodes.iter().all(|node| node.raft().leader().is_some())).await;
+        until("an id", || nodes.iter().all(|node| node.raft().status().cluster_id.is_some())).await;
         Self { nodes, ways, _directories: directories }
     }
 

@@ -6,6 +6,7 @@
 mod access;
 mod boards;
 mod budget;
+mod clusters;
 mod ejection;
 mod fake;
 mod forwarding;

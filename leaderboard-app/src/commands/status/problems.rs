@@ -32,12 +32,14 @@ pub(super) fn problems(views: &[&ClusterView], before: &[&ClusterView]) -> Vec<F
     let views: Vec<_> = views.iter().copied().filter(|it| it.missing_log().is_none()).collect();
     let views = &views[..];
     match clusters(views) {
-        Some(text) => found.push(passes(text)),
+        Some(finding) => found.push(finding),
         None => {
             found.extend(views.iter().filter_map(|view| members(view, reference)).map(passes));
             found.extend(diverged(views).map(lasts));
             let behind = views.iter().filter_map(|view| stands_still(view, reference, before));
             found.extend(behind.map(passes));
+            let ahead = views.iter().filter_map(|view| beyond_leader(view, reference, before));
+            found.extend(ahead.map(passes));
         }
     }
     if views.iter().any(|view| view.leader.is_none()) {
@@ -67,24 +69,33 @@ fn reference<'a>(views: &[&'a ClusterView]) -> Option<&'a ClusterView> {
 }
 
 /// Nodes that belong to different clusters.
-fn clusters(views: &[&ClusterView]) -> Option<String> {
+fn clusters(views: &[&ClusterView]) -> Option<Finding> {
     let first = views.first()?;
     if let Some(other) = views.iter().find(|view| view.cluster != first.cluster) {
-        return Some(format!(
+        let text = format!(
             "node {} belongs to the cluster {:?}, and node {} to {:?}: choose the nodes of one \
              cluster with --endpoints",
             first.node, first.cluster, other.node, other.cluster
-        ));
+        );
+        return Some(Finding { text, may_pass: false });
     }
-    let mut leaders = views.iter().filter(|view| view.leads());
-    let (one, other) = (leaders.next()?, leaders.next()?);
-    Some(format!(
-        "nodes {} and {} both lead: these are two clusters, and each accepts scores that the \
-         other lacks. Keep the one whose \
-         scores count (save the other's with `leaderboard backup save`), stop the nodes of the other one, and start them \
-         with --join and an empty directory, to be added with `leaderboard members add`",
-        one.node, other.node
-    ))
+    let pair = |is_odd: fn(&ClusterView, &ClusterView) -> bool| {
+        views.iter().enumerate().find_map(|(at, one)| {
+            views[at + 1..].iter().find(|other| is_odd(one, other)).map(|it| (one.node, it.node))
+        })
+    };
+    let (by_id, by_role) =
+        (pair(ClusterView::has_other_id_than), pair(|one, other| one.leads() && other.leads()));
+    let (one, other) = by_id.or(by_role)?;
+    let sign = if by_id.is_some() { "have different cluster ids" } else { "both lead" };
+    let text = format!(
+        "nodes {one} and {other} {sign}: these are two clusters, and each accepts scores that the \
+         other lacks. Keep the one whose scores count (save the other's with `leaderboard backup \
+         save`), stop the nodes of the other one, and start them with --join and an empty \
+         directory, to be added with `leaderboard members add`"
+    );
+    // A former leader may not have heard of its successor yet.
+    Some(Finding { text, may_pass: by_id.is_none() })
 }
 
 /// A node whose members differ from those of the reference.
@@ -155,6 +166,26 @@ fn missing_log(view: &ClusterView) -> Option<String> {
     ))
 }
 
+/// Reports a node that has applied entries which its leader lacks, although a leader has all that
+/// were committed up to its term (§5.4). Nodes answer at different moments, so only an earlier
+/// answer of the node proves it.
+fn beyond_leader(
+    view: &ClusterView,
+    leader: &ClusterView,
+    before: &[&ClusterView],
+) -> Option<String> {
+    let view = before.iter().copied().find(|earlier| earlier.node == view.node).unwrap_or(view);
+    let (node, applied, last) = (view.node, view.applied_index, leader.last_index);
+    (leader.leads() && view.term <= leader.term && applied > last).then(|| {
+        format!(
+            "node {node} has applied {applied} entries, but the log of its leader, node {}, has only \
+             {last}: their data have different origins, such as two backups. Stop node {node} before \
+             it becomes leader, and keep its directory if its scores count",
+            leader.node
+        )
+    })
+}
+
 fn disk(view: &ClusterView) -> Option<String> {
     let node = view.node;
     if view.log.as_ref().is_some_and(|log| log.space == "low") {
@@ -218,7 +249,7 @@ mod tests {
     #[test]
     fn each_problem_is_named_and_nothing_else() {
         let none = || json!({});
-        assert_eq!(said(&[none(), none(), none()]), Vec::<String>::new());
+        assert_eq!(said(&[none(), none(), json!({ "cluster_id": "a" })]), Vec::<String>::new());
         let clock = |id, ahead: i64| json!({ "id": id, "clock_ahead_seconds": ahead });
         let voter = |id, healthy: bool| json!({ "id": id, "kind": "voter", "healthy": healthy });
         let members = |members: &[Value]| json!({ "members": members });
@@ -226,6 +257,14 @@ mod tests {
             (
                 [none(), none(), json!({ "cluster": "d" })],
                 "belongs to the cluster \"c\", and node 3",
+            ),
+            (
+                [none(), json!({ "cluster_id": "a" }), json!({ "cluster_id": "b" })],
+                "nodes 2 and 3 have different cluster ids",
+            ),
+            (
+                [none(), json!({ "applied_index": 12 }), none()],
+                "node 2 has applied 12 entries, but the log of its leader, node 1, has only 9",
             ),
             (
                 [none(), none(), json!({ "role": "leader", "leader": 3, "term": 1 })],
@@ -279,6 +318,13 @@ mod tests {
             let said = said(&differences);
             assert!(said.iter().any(|text| text.contains(words)), "{words}: {said:?}");
         }
+    }
+
+    #[test]
+    fn follower_that_answers_later_than_its_leader_is_no_problem() {
+        let (leader, earlier) = (view(1, &json!({})), view(2, &json!({})));
+        let later = view(2, &json!({ "applied_index": 12 }));
+        assert_eq!(problems(&[&leader, &later], &[&leader, &earlier]), []);
     }
 
     #[test]

@@ -49,6 +49,7 @@ pub(crate) enum Code {
     ConditionFailed,
     BodyTooLarge,
     UnsupportedMediaType,
+    WrongCluster,
     InvalidAddress,
     InvalidName,
     InvalidRules,
@@ -77,7 +78,7 @@ pub(crate) enum Code {
 }
 
 /// The status, word and title of each code, in the order of the codes.
-const TABLE: [(Code, StatusCode, &str, &str); 65] = [
+const TABLE: [(Code, StatusCode, &str, &str); 66] = [
     (Code::MalformedRequest, S::BAD_REQUEST, "malformed_request", "The request is malformed"),
     (Code::MalformedJson, S::BAD_REQUEST, "malformed_json", "The body is not JSON"),
     (
@@ -148,6 +149,12 @@ const TABLE: [(Code, StatusCode, &str, &str); 65] = [
         S::UNSUPPORTED_MEDIA_TYPE,
         "unsupported_media_type",
         "The body's content type is not supported",
+    ),
+    (
+        Code::WrongCluster,
+        S::MISDIRECTED_REQUEST,
+        "wrong_cluster",
+        "The request is for another cluster",
     ),
     (Code::InvalidAddress, S::UNPROCESSABLE_ENTITY, "invalid_address", "The address is not valid"),
     (Code::InvalidName, S::UNPROCESSABLE_ENTITY, "invalid_name", "The name is not valid"),

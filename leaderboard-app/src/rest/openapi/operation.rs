@@ -226,6 +226,12 @@ impl<'d> Operation<'d> {
         self
     }
 
+    /// The header `Raft-Cluster` names the node's cluster.
+    pub(crate) fn names_cluster(mut self) -> Self {
+        self.headers.push("Raft-Cluster");
+        self
+    }
+
     /// The header `Link` refers to the next page.
     pub(crate) fn pages(mut self) -> Self {
         self.headers.push("Link");

@@ -1,0 +1,93 @@
+//! Which cluster the balancer serves.
+//!
+//! Addresses are reused, so a node of another cluster may answer at one, with the same name and
+//! number. Every request therefore names the id of the cluster, and a node with another id refuses
+//! it. Nodes of earlier releases have no id, and accept every request.
+
+use http::{HeaderMap, HeaderValue};
+
+use crate::edge::headers::RAFT_CLUSTER;
+
+/// Why a node is not used.
+pub(super) const FOREIGN: &str = "it belongs to another cluster";
+
+/// What a node has last said about its cluster.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) enum Claim {
+    /// It has not been asked yet.
+    #[default]
+    Pending,
+    /// It does not answer, or has no id.
+    Nothing,
+    /// The id of its cluster.
+    Id(HeaderValue),
+}
+
+impl Claim {
+    /// The claim in the answer to a probe, or in a refusal with status 421.
+    pub(super) fn of(headers: &HeaderMap) -> Self {
+        // A copy, which does not hold on to the buffer of the connection.
+        let id = headers.get(RAFT_CLUSTER).map(|id| HeaderValue::from_bytes(id.as_bytes()));
+        id.and_then(Result::ok).map_or(Self::Nothing, Self::Id)
+    }
+
+    pub(super) const fn id(&self) -> Option<&HeaderValue> {
+        match self {
+            Self::Id(id) => Some(id),
+            Self::Pending | Self::Nothing => None,
+        }
+    }
+}
+
+/// The id that the claims of all nodes elect, if any.
+///
+/// Only a majority of all nodes replaces an earlier choice: so the balancer follows a cluster that
+/// was restored at the same addresses, but not a stranger that answers while its own nodes are down.
+/// The first choice needs only more claims than any other id has, once all nodes have been asked:
+/// some of the given addresses may be out of date.
+pub(super) fn elect(claims: &[Claim], is_first: bool) -> Option<&HeaderValue> {
+    let ids = || claims.iter().filter_map(Claim::id);
+    let votes = |id: &HeaderValue| ids().filter(|other| *other == id).count();
+    let best = ids().max_by_key(|id| votes(id))?;
+    let has_majority = 2 * votes(best) > claims.len();
+    let is_ahead = ids().all(|other| other == best || votes(other) < votes(best));
+    (has_majority || is_first && is_ahead && !claims.contains(&Claim::Pending)).then_some(best)
+}
+
+/// An id for logs and status.
+pub(super) fn text(id: &HeaderValue) -> String {
+    String::from_utf8_lossy(id.as_bytes()).into_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A letter for each node with an id, `-` for one without, `?` for one that was not asked.
+    fn elected(nodes: &str, is_first: bool) -> String {
+        let claim = |node| match node {
+            b'?' => Claim::Pending,
+            b'-' => Claim::Nothing,
+            id => Claim::Id(HeaderValue::from_bytes(&[id]).unwrap()),
+        };
+        let claims: Vec<_> = nodes.bytes().map(claim).collect();
+        elect(&claims, is_first).map(text).unwrap_or_default()
+    }
+
+    #[test]
+    fn first_choice_needs_a_majority_or_the_lead_among_all() {
+        for (nodes, id) in [("baa", "a"), ("a?a", "a"), ("-a-", "a"), ("baa--", "a")] {
+            assert_eq!(elected(nodes, true), id, "{nodes}");
+        }
+        for nodes in ["a??", "ab-", "abc", "---", "aab?-"] {
+            assert_eq!(elected(nodes, true), "", "{nodes}");
+        }
+    }
+
+    #[test]
+    fn later_choice_needs_a_majority_of_all_nodes() {
+        for (nodes, id) in [("b--", ""), ("b-", ""), ("bb---", ""), ("bb-", "b"), ("b", "b")] {
+            assert_eq!(elected(nodes, false), id, "{nodes}");
+        }
+    }
+}

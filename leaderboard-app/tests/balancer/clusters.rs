@@ -1,0 +1,167 @@
+//! Real nodes of two clusters, with one name and one number, behind one balancer.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use leaderboard_app::balancer::BalancerConfig;
+use leaderboard_app::node::{Node, NodeSettings};
+use raft_grpc::{NodeConfig, NodeId};
+use serde_json::Value;
+use tokio::io::copy_bidirectional;
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::watch;
+
+use crate::fake::{self, Act, Seen, own_address, until, within};
+use crate::front::{Front, config};
+
+/// A cluster of one node.
+struct Lone {
+    node: Node,
+    _directory: tempfile::TempDir,
+}
+
+impl Lone {
+    async fn start() -> Self {
+        let (id, local) = (NodeId::new(1).unwrap(), own_address());
+        let directory = tempfile::tempdir().unwrap();
+        let peers = BTreeMap::from([(id, SocketAddr::new(local.ip(), 1).to_string())]);
+        let raft = NodeConfig::new("twin", id, directory.path(), local, peers);
+        let node = Node::start(NodeSettings::new(raft, local)).await.unwrap();
+        until("a leader", || node.raft().leader().is_some()).await;
+        until("an id", || node.raft().status().cluster_id.is_some()).await;
+        Self { node, _directory: directory }
+    }
+
+    fn votes(&self) -> u64 {
+        self.node.raft().read_stale().boards().map(|board| board.all_time().changes()).sum()
+    }
+}
+
+/// An address that leads to a node, or to none. A change breaks its connections.
+struct Address(SocketAddr, watch::Sender<Option<SocketAddr>>);
+
+impl Address {
+    async fn of(cluster: &Lone) -> Self {
+        let listener = TcpListener::bind(own_address()).await.unwrap();
+        let (to, mut target) = watch::channel(Some(cluster.node.http_address()));
+        let address = Self(listener.local_addr().unwrap(), to);
+        tokio::spawn(async move {
+            while let Ok((mut from, _)) = listener.accept().await {
+                let Some(node) = *target.borrow_and_update() else { continue };
+                let mut target = target.clone();
+                tokio::spawn(async move {
+                    let Ok(mut to) = TcpStream::connect(node).await else { return };
+                    tokio::select! {
+                        _ = copy_bidirectional(&mut from, &mut to) => {}
+                        _ = target.changed() => {}
+                    }
+                });
+            }
+        });
+        address
+    }
+
+    fn give_to(&self, cluster: Option<&Lone>) {
+        self.1.send_replace(cluster.map(|cluster| cluster.node.http_address()));
+    }
+}
+
+/// A balancer without probes, so that only the check of each request protects it.
+async fn before(addresses: &[Address]) -> Front {
+    let mut config = config(&[]);
+    config.nodes = addresses.iter().map(|address| address.0.into()).collect();
+    Front::with(BalancerConfig { probe_interval: Duration::from_secs(600), ..config }).await
+}
+
+async fn vote(front: &Front) -> u16 {
+    front.post("/add_vote?player=a", "").await.status
+}
+
+async fn foreign(front: &Front) -> Vec<bool> {
+    let status = front.get("/lb/status").await.json();
+    status["nodes"].as_array().unwrap().iter().map(|node| node["foreign"] == true).collect()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn node_of_another_cluster_at_the_first_address_gets_nothing_and_is_shown() {
+    let (own, other) = (Lone::start().await, Lone::start().await);
+    let addresses = [Address::of(&other).await, Address::of(&own).await, Address::of(&own).await];
+    let front = before(&addresses).await;
+    for _ in 0..9 {
+        assert_eq!(vote(&front).await, 200);
+        assert_eq!(front.get("/player_rankings?player=a").await.json()["score"], own.votes());
+    }
+    assert_eq!((own.votes(), other.votes()), (9, 0));
+    assert_eq!(foreign(&front).await, [true, false, false]);
+    let overview = front.get("/lb/cluster").await.json();
+    assert_eq!(overview["nodes"][0]["cluster"], Value::Null);
+    assert_eq!(overview["nodes"][1]["cluster"]["cluster_id"], overview["balancer"]["cluster_id"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn other_cluster_is_served_only_when_it_has_most_addresses() {
+    let (own, other) = (Lone::start().await, Lone::start().await);
+    let addresses = [Address::of(&own).await, Address::of(&own).await, Address::of(&own).await];
+    let front = before(&addresses).await;
+    assert_eq!(vote(&front).await, 200);
+
+    addresses[0].give_to(Some(&other));
+    addresses[1].give_to(None);
+    addresses[2].give_to(None);
+    let noticing = async {
+        while foreign(&front).await != [true, false, false] {
+            front.get("/top_n_scores").await;
+        }
+    };
+    within("the stranger to be noticed", noticing).await;
+    assert_eq!((vote(&front).await, other.votes()), (503, 0));
+    assert_eq!(front.post("/v1/snapshots", "").await.status, 503);
+    assert_eq!(front.get("/v1/boards/default/stream").await.status, 503);
+
+    addresses[1].give_to(Some(&other));
+    front.until_healthy(&[true, true, false]).await;
+    assert_eq!((vote(&front).await, other.votes()), (200, 1));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn node_without_an_id_describes_itself_and_serves_no_scores() {
+    let (own, local) = (Lone::start().await, own_address());
+    let [one, two] = [1, 2].map(|id| NodeId::new(id).unwrap());
+    let peers = [one, two].map(|id| (id, format!("{}:{}", local.ip(), id.get()))).into();
+    let directory = tempfile::tempdir().unwrap();
+    let raft = NodeConfig::new("twin", one, directory.path(), local, peers);
+    let waiting = Node::start(NodeSettings::new(raft, local)).await.unwrap();
+    let addresses = [Address::of(&own).await];
+    let front = before(&addresses).await;
+    assert_eq!(vote(&front).await, 200);
+
+    addresses[0].1.send_replace(Some(waiting.http_address()));
+    let describing = async {
+        while front.get("/v1/cluster").await.json().get("cluster_id") != Some(&Value::Null) {}
+    };
+    within("the node to describe itself", describing).await;
+    let soon = [("request-timeout", "2s")];
+    let read = front.request("GET", "/top_n_scores?consistency=stale", &soon, "").await;
+    assert_eq!(read.json()["code"], "no_leader");
+}
+
+#[tokio::test]
+async fn write_with_unknown_outcome_is_not_retried_in_the_next_cluster() {
+    let cluster = Arc::new(Mutex::new("first"));
+    let node = fake::Node::start(move |seen: &Seen| {
+        let mut cluster = cluster.lock().unwrap();
+        if seen.header("raft-cluster") != Some(*cluster) {
+            return Act::problem(421, "not_applied", "safe").with_header("raft-cluster", *cluster);
+        }
+        match std::mem::replace(&mut *cluster, "second") {
+            "first" => Act::problem(503, "unknown", "same_key_only"),
+            _ => Act::ok("counted by the second"),
+        }
+    })
+    .await;
+    let front = Front::before(&[&node]).await;
+    assert_eq!(front.post("/add_vote", "{}").await.json()["outcome"], "unknown");
+    assert_eq!(front.post("/add_vote", "{}").await.text(), "counted by the second");
+}
