@@ -206,7 +206,8 @@ Example:
 const ADD_HELP: &str = "\
 Start the node with --join before this command or while it waits. Progress is
 printed on standard error. After Ctrl-C the node stays a learner. A node that was
-added before is left as it is, and a learner is promoted.
+added before is left as it is, and a learner is promoted. Fails if the member with
+this number is another node: remove that first.
 
 Example, a fourth node for `leaderboard cluster`:
   leaderboard node --id 4 --join --data-dir data/4 \\
@@ -222,7 +223,7 @@ Example:
 
 const REMOVE_HELP: &str = "\
 Stop the node's process afterwards. You can add the same number again, with an empty
-data directory and --join.
+data directory.
 
 Example:
   leaderboard members remove 1";

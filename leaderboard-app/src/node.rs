@@ -24,6 +24,7 @@ use crate::rest::{self, Api, Rest, Streams};
 mod agreement;
 mod args;
 mod handler;
+mod joining;
 mod season_clock;
 
 use crate::rest::erasure::Erasure;
@@ -169,9 +170,11 @@ impl Node {
             raft.note = own.as_deref().map(note::of_http).unwrap_or_default();
         }
         raft.note = note::with_commands(&raft.note);
-        http_peers.extend(own.map(|own| (node, own)));
+        let own_raft = raft.advertise.clone().or_else(|| raft.peers.get(&node).cloned());
+        http_peers.extend(own.clone().map(|own| (node, own)));
         let (request_timeout, data_dir) = (raft.request_timeout, raft.data_dir.clone());
         let (raft, life) = raft_grpc::start(raft, Leaderboard::default()).await?;
+        tokio::spawn(joining::run(raft.watch_status(), own_raft, own));
         let stopping = watch::Sender::new(false);
         let streams = Streams::new(raft.clone(), stopping.subscribe(), connections_max);
         let api = Arc::new(Api {

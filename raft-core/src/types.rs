@@ -100,6 +100,23 @@ impl DirectoryId {
         }
     }
 
+    /// The id of a cluster that is restored from a backup with this digest. Like the version bits of
+    /// a UUID, its last bytes distinguish it from the random id of a cluster that began empty.
+    #[must_use]
+    pub const fn of_restored_cluster(digest: u128) -> Self {
+        match Self::new(digest & !Self::KIND | Self::RESTORED) {
+            Some(id) => id,
+            None => unreachable!(), // `RESTORED` is not zero.
+        }
+    }
+
+    pub(crate) const fn is_restored(self) -> bool {
+        self.get() & Self::KIND == Self::RESTORED
+    }
+
+    const KIND: u128 = 0xffff_ffff_ffff;
+    const RESTORED: u128 = 0x6261_636b_7570; // "backup"
+
     /// The number, never 0.
     #[must_use]
     pub const fn get(self) -> u128 {

@@ -5,7 +5,9 @@ use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::sync::mpsc;
 
-use raft_core::{HardState, Incarnation, LogBase, LogIndex, LogPosition, Timestamp, Write};
+use raft_core::{
+    DirectoryId, HardState, Incarnation, LogBase, LogIndex, LogPosition, Timestamp, Write,
+};
 use raft_wal::{Completion, Wal, WalConfig};
 
 use crate::clock::wall_clock;
@@ -29,9 +31,8 @@ const LEFT_OUT: u64 = 1 << 32;
 /// Then start the node.
 ///
 /// Do this for **every** first member, each with the same snapshot, position and time, and the same
-/// `cluster` and `peers`: two members without the backup could elect one another and begin with an
-/// empty state. Give the cluster another name than the old one, so that nodes of both never talk to
-/// each other. The new log begins four billion indexes after `position`: clients may remember
+/// `cluster` and `peers`. The id of the new cluster is derived from these, so a node with another
+/// backup, or with none, is refused. Give the cluster another name than the old one. The new log begins four billion indexes after `position`: clients may remember
 /// indexes that the old cluster used after the backup, and these must not be used again.
 /// `timestamp` must not be earlier than that of any entry in the snapshot.
 ///
@@ -113,11 +114,14 @@ fn incomplete(dir: &Path) -> PathBuf {
 /// Writes a log that begins with this snapshot.
 fn write(config: WalConfig, base: LogBase, snapshot: &mut dyn io::Read) -> Result<(), StartError> {
     let failed = |error| StartError::Backup(io::Error::other(error));
-    let term = base.position.term;
+    let (term, name) = (base.position.term, config.cluster.clone());
     let (done, completions) = mpsc::channel();
     let opened = Wal::open(config, move |completion| drop(done.send(completion)))?;
     let mut writer = opened.wal.snapshots().create(base).map_err(failed)?;
     io::copy(snapshot, &mut writer).map_err(StartError::Backup)?;
+    writer.update_base(|base, digest| {
+        base.membership = base.membership.named(Some(cluster_id(&name, base, digest)), []);
+    });
     let snapshot = writer.finish().map_err(failed)?;
     // The new cluster has no votes yet; its terms continue after those of the old one.
     let state = HardState { term, voted_for: None };
@@ -127,6 +131,16 @@ fn write(config: WalConfig, base: LogBase, snapshot: &mut dyn io::Read) -> Resul
         Ok(Completion::Failed(error)) => Err(failed(error)),
         ended => Err(StartError::Backup(io::Error::other(format!("the log ended: {ended:?}")))),
     }
+}
+
+/// The id of a restored cluster. Nodes that are restored alike agree on it, also if different
+/// releases restore them: never change this.
+fn cluster_id(name: &str, base: &LogBase, digest: u128) -> DirectoryId {
+    let numbers = [name.len() as u64, base.position.term.0, base.position.index.0];
+    let numbers = numbers.into_iter().chain(base.membership.nodes().map(raft_core::NodeId::get));
+    let mut bytes: Vec<u8> = numbers.flat_map(u64::to_le_bytes).collect();
+    bytes.extend(digest.to_le_bytes().iter().chain(name.as_bytes()));
+    DirectoryId::of_restored_cluster(raft_wal::snapshot_digest(&bytes))
 }
 
 fn sync_parent(dir: &Path) -> io::Result<()> {

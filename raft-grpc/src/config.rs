@@ -33,8 +33,9 @@ pub struct NodeConfig {
     /// them unless it [joins](Self::join). Later the log determines the members, and the nodes send
     /// each other their addresses; then this list only helps to find the first of them.
     pub peers: BTreeMap<NodeId, String>,
-    /// Whether this node joins an existing cluster. Such a node is not a first member and waits
-    /// until it is [added](crate::RaftHandle::add_member). Ignored once the node has a log.
+    /// Forbids this node to bootstrap a cluster: it is not a first member, and waits until it is
+    /// [added](crate::RaftHandle::add_member). Without this, an empty node waits only if one of its
+    /// `peers` has a cluster. Ignored once the node has a vote or an entry.
     pub join: bool,
     /// How long a node that founds a cluster waits for all other first members; 3 s unless set.
     /// After that a majority is enough. It has no effect on a node that has a log. A majority that

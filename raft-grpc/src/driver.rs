@@ -18,7 +18,7 @@ use crate::error::{Fatal, Unknown};
 use crate::inbox::QueueDepths;
 use crate::inbox::news::News;
 use crate::inbox::pending::{PendingProposals, PendingReads};
-use crate::inbox::{Gate, Inbox, Turn};
+use crate::inbox::{Frame, Gate, Inbox, Turn};
 use crate::links::handshake::Identity;
 use crate::links::peer::Links;
 use crate::missing_log::MissingLog;
@@ -29,6 +29,7 @@ use crate::{saved_state, trail};
 use members::follow_members;
 
 pub(crate) mod apply;
+mod bootstrap;
 pub(crate) mod full_disk;
 mod members;
 mod orders;
@@ -36,7 +37,7 @@ mod requests;
 pub(crate) mod snapshots;
 mod tell;
 
-pub(crate) use members::Founding;
+pub(crate) use bootstrap::Bootstrap;
 pub(crate) use tell::EventLogger;
 
 /// While the log's write backlog has this many bytes, the driver takes no proposals.
@@ -68,7 +69,7 @@ pub(crate) struct Driver {
     pub(crate) requests: Arc<Requests>,
     pub(crate) shutdown_grace: Duration,
     pub(crate) event_logger: EventLogger,
-    pub(crate) founding: Founding,
+    pub(crate) bootstrap: Bootstrap,
     pub(crate) state: DriverState,
 }
 
@@ -142,7 +143,7 @@ impl Driver {
     fn deadline(&self) -> Moment {
         let give_up_at = self.state.give_up_at.unwrap_or(Moment::FAR_FUTURE);
         let publish_due = self.publisher.due();
-        self.node.deadline().min(publish_due).min(give_up_at).min(self.founding.due())
+        self.node.deadline().min(publish_due).min(give_up_at).min(self.bootstrap.due)
     }
 
     /// Delays bulk input while the disk or the state machine lags.
@@ -176,6 +177,7 @@ impl Driver {
             news,
             orders,
         } = turn;
+        self.join_if_added()?;
         self.state.full_disk.observe(&self.wal);
         let is_written = !completions.is_empty();
         for completion in completions.drain(..) {
@@ -206,18 +208,14 @@ impl Driver {
         for (peer, index) in peers_applied.drain(..) {
             self.node.note_applied(peer, index);
         }
-        for envelope in frames.drain(..).flatten() {
-            if self.state.full_disk.admits(&envelope) {
-                self.node.step(now, Input::Message(envelope));
-            }
-        }
+        frames.drain(..).for_each(|frame| self.receive(now, frame));
         for peer in gone.drain(..) {
             self.node.step(now, Input::PeerGone(peer));
         }
         self.propose(now, proposals);
         self.read(now, reads);
         orders.drain(..).for_each(|order| self.obey(now, order));
-        self.found_with_all(now)?;
+        self.consult_peers(now)?;
         if now >= self.node.deadline() {
             self.node.step(now, Input::Timer);
         }
@@ -230,6 +228,14 @@ impl Driver {
             self.state.reads.sweep();
         }
         Ok(())
+    }
+
+    fn receive(&mut self, now: Moment, Frame { origin, envelopes }: Frame) {
+        for envelope in envelopes {
+            if self.bootstrap.admits(&envelope) && self.state.full_disk.admits(&envelope) {
+                self.node.receive(now, origin, envelope);
+            }
+        }
     }
 
     /// Handles the results of work on snapshots.

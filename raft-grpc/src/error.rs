@@ -274,23 +274,21 @@ pub enum Fatal {
     /// The state machine panicked while it applied an entry. The panic message is on stderr.
     #[error("the state machine panicked; so will every node that applies the same entry")]
     StateMachinePanicked,
-    /// This node started with an empty data directory, but another node has met it with a different
-    /// one. So its votes and acknowledgements are lost, and it could undo what the cluster has
-    /// acknowledged. A program should exit with code 3.
+    /// This node has bootstrapped a cluster, or was restored, but its peers have a cluster in which
+    /// its number belongs to another data directory. A program should exit with code 3.
     #[error(
-        "{by} has met this node with another data directory: what it promised is lost. Put that directory back; or remove \
-         the node from the cluster, start it with an empty directory to join (--join), and add it again"
+        "{by} knows this node with another data directory, so this one is not part of the cluster. Put that directory \
+         back; or keep a copy of this one, empty it, start the node again, and remove and add it"
     )]
     LostDirectory {
         /// The node that reports it.
         by: NodeId,
     },
-    /// This node has an empty data directory and was told to found a cluster
-    /// ([`NodeConfig::join`](crate::NodeConfig) is off), but another node knows a cluster without
-    /// it, or was told to found one with other members. A program should exit with code 3.
+    /// This node cannot form a cluster with its peers: they were told other first members, or have
+    /// begun with another backup or without one. A program should exit with code 3.
     #[error(
-        "this node cannot found a cluster: {by} says that {why}. Its data directory has nothing in it yet: empty it. Then, if \
-         the cluster exists, start this node to join it (--join), and add it; if not, start all nodes with the same list of members"
+        "this node cannot found a cluster: {by} says that {why}. Start all first members with the same list of peers, and \
+         either all empty or all restored from the same backup. To add this node to a cluster that exists, empty its data directory"
     )]
     NoFounder {
         /// The node that reports it.

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use raft_core::{GroupId, LogIndex};
+use raft_core::GroupId;
 use raft_state_machine::StateMachine;
 use raft_wal::{Disk, OpenError, SharedDisk, SharedDiskStats, Wal, WalConfig};
 use tokio_util::sync::CancellationToken;
@@ -16,7 +16,7 @@ use crate::config::NodeConfig;
 use crate::error::StartError;
 use crate::handle::RaftHandle;
 use crate::links::network::{Network, listen};
-use crate::node::{NodeTask, Recovered, StopTokens, check, configured_members, introduce};
+use crate::node::{NodeTask, Recovered, StopTokens, check, introduce};
 use crate::saved_state::SavedState;
 
 /// How long a restarted group waits until its last run has released its files.
@@ -70,7 +70,7 @@ pub struct Host {
 }
 
 impl Host {
-    /// Opens the data directory, binds the port and connects to the other nodes; no group runs yet.
+    /// Opens the data directory and binds the port. No node is admitted before a group runs.
     /// Must be called inside a tokio runtime with time and I/O enabled.
     ///
     /// The settings in `config` for logs and elections apply to each group, and the first members
@@ -98,15 +98,12 @@ impl Host {
         open: impl FnOnce(&Path) -> Result<SharedDisk, OpenError> + Send + 'static,
     ) -> Result<Self, StartError> {
         let security = check(&mut config, bound.as_ref())?;
-        let members = configured_members(&config)?;
         let dir = config.data_dir.clone();
         let disk = tokio::task::spawn_blocking(move || open(&dir)).await;
         let disk = disk.map_err(|error| StartError::Thread(std::io::Error::other(error)))??;
         let (local_addr, listener) = listen(&config, bound)?;
-        // The configured members stand for group 0 until a group runs whose log has the members.
         let identity = introduce(&config, security, disk.directory());
-        identity.enter_group(GroupId(0), vec![(LogIndex(0), members.clone())], false);
-        let network = Network::new(&identity, &members, local_addr);
+        let network = Network::new(&identity, local_addr);
         let draining = CancellationToken::new();
         network.serve(listener, draining.clone());
         Ok(Self { config, network, disk, groups: Mutex::default(), draining })
@@ -128,14 +125,9 @@ impl Host {
         let stop_tokens = self.enter(group)?;
         // If the start fails, the group may be started again.
         let unless_started = stop_tokens.stopped.clone().drop_guard();
-        let started = self.bring_to_life(group, stop_tokens, machine).await;
-        if started.is_ok() {
-            unless_started.disarm();
-        } else {
-            drop(unless_started);
-        }
-        self.forget_configured_members();
-        started
+        let started = self.bring_to_life(group, stop_tokens, machine).await?;
+        unless_started.disarm();
+        Ok(started)
     }
 
     async fn bring_to_life<S: StateMachine>(
@@ -154,8 +146,6 @@ impl Host {
             tracing::error!(node = %self.config.id, group = group.0, "cannot start a group: {error}");
         })?;
         let stages = recovered.start_stages(&self.config, machine).await?;
-        recovered.enter(&self.network.identity);
-        self.network.links.follow(group, recovered.members());
         Ok(recovered.run(&self.config, stages, &self.network, false))
     }
 
@@ -182,18 +172,6 @@ impl Host {
         let stop_tokens = StopTokens::default();
         groups.insert(group, stop_tokens.clone());
         Ok(stop_tokens)
-    }
-
-    /// Removes the configured members, which stood for those of group 0, if only other groups run.
-    /// Otherwise they would stay members for ever.
-    fn forget_configured_members(&self) {
-        let first = GroupId(0);
-        // Locked until the end, so that group 0 cannot start meanwhile.
-        let groups = self.groups();
-        let lives = |stop_tokens: &StopTokens| !stop_tokens.stopped.is_cancelled();
-        if groups.values().any(lives) && !groups.get(&first).is_some_and(lives) {
-            self.network.leave_group(first);
-        }
     }
 
     /// Stops a group on this node, as [`RaftHandle::shutdown`] does; the other groups continue.

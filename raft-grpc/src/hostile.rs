@@ -19,7 +19,7 @@ use crate::links::convert::{
     answer_from_wire, answer_to_wire, incarnation_to_wire, order_from_wire,
     order_outcome_from_wire, order_outcome_to_wire, order_to_wire,
 };
-use crate::links::handshake::{Caller, Identity, Refusal, identity_of};
+use crate::links::handshake::{Identity, Process, Refusal, identity_of};
 use crate::links::wire;
 
 const SEED: u64 = 1;
@@ -66,7 +66,9 @@ fn this() -> Identity {
 fn hello(bytes: &[u8]) {
     let Ok(hello) = wire::Hello::decode(bytes) else { return };
     match this().check_hello(&hello) {
-        Ok(Caller { id: caller, incarnation, life: _ }) => {
+        Ok(visit) => {
+            let Process { id: caller, directory, .. } = visit.peer.process;
+            let incarnation = directory.map_or(0, raft_core::DirectoryId::get);
             let first = (hello.membership.clone(), hello.membership_index);
             let others = hello.groups.iter().map(|it| (it.membership.clone(), it.membership_index));
             let told = others.chain([first]).filter(|(_, index)| *index > 0);
@@ -86,13 +88,14 @@ fn welcome(bytes: &[u8]) {
     let Ok(welcome) = wire::Welcome::decode(bytes) else { return };
     let named = welcome.node;
     match this().check_welcome(Some(welcome), id(2)) {
-        Ok(()) => assert_eq!(named, 2, "another node was taken for n2"),
+        Ok(_) => assert_eq!(named, 2, "another node was taken for n2"),
         Err(why) => {
             let may_be = matches!(
                 why,
                 Refusal::Malformed(_)
                     | Refusal::Version { .. }
                     | Refusal::Wiped(_)
+                    | Refusal::Displaced(_)
                     | Refusal::OtherFounders { .. }
                     | Refusal::MustJoin(_)
             );

@@ -4,7 +4,7 @@
 use std::pin::Pin;
 use std::time::Duration;
 
-use raft_core::{Envelope, LogIndex, NodeId};
+use raft_core::{Envelope, LogIndex, NodeId, Origin};
 use raft_wal::{Completion, WalError};
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, Sleep, sleep_until};
@@ -63,11 +63,18 @@ pub(crate) enum Read {
     AtLeast(LogIndex, ReadWaiter),
 }
 
+/// Messages of one peer to one group.
+#[derive(Debug)]
+pub(crate) struct Frame {
+    pub(crate) origin: Origin,
+    pub(crate) envelopes: Vec<Envelope>,
+}
+
 /// The senders of all queues.
 #[derive(Clone, Debug)]
 pub(crate) struct Senders {
     pub(crate) completions: mpsc::Sender<Completion>,
-    pub(crate) frames: mpsc::Sender<Vec<Envelope>>,
+    pub(crate) frames: mpsc::Sender<Frame>,
     pub(crate) gone: mpsc::Sender<NodeId>,
     pub(crate) peers_applied: mpsc::Sender<(NodeId, LogIndex)>,
     pub(crate) proposals: Sender<Proposal>,
@@ -80,7 +87,7 @@ pub(crate) struct Senders {
 pub(crate) struct Inbox {
     completions: mpsc::Receiver<Completion>,
     applied: watch::Receiver<LogIndex>,
-    frames: mpsc::Receiver<Vec<Envelope>>,
+    frames: mpsc::Receiver<Frame>,
     gone: mpsc::Receiver<NodeId>,
     peers_applied: mpsc::Receiver<(NodeId, LogIndex)>,
     proposals: Receiver<Proposal>,
@@ -92,7 +99,7 @@ pub(crate) struct Inbox {
     takes_requests: bool,
     timer: Pin<Box<Sleep>>,
     /// Keeps every channel open, even if no other sender exists at the moment.
-    _peers: (mpsc::Sender<Vec<Envelope>>, mpsc::Sender<NodeId>),
+    _peers: (mpsc::Sender<Frame>, mpsc::Sender<NodeId>),
     _requests: (Sender<Proposal>, mpsc::Sender<Read>, mpsc::Sender<Order>),
     _news: NewsSender,
 }
@@ -131,7 +138,7 @@ pub(crate) struct Gate {
 pub(crate) struct Turn {
     pub(crate) completions: Vec<Completion>,
     pub(crate) applied: Option<LogIndex>,
-    pub(crate) frames: Vec<Vec<Envelope>>,
+    pub(crate) frames: Vec<Frame>,
     pub(crate) gone: Vec<NodeId>,
     pub(crate) peers_applied: Vec<(NodeId, LogIndex)>,
     pub(crate) proposals: Vec<Proposal>,

@@ -164,7 +164,7 @@ pub use raft_wal::inspect::Inspector;
 pub use raft_wal::{OpenError, SharedDiskStats, Space, WalError, WalStats};
 pub use rescue::{Backup, RescueError, rescue_backup};
 pub use security::{PeerSecurity, TlsFiles};
-pub use status::{LogStatus, NodeStatus};
+pub use status::{Joining, LogStatus, NodeStatus};
 pub use telemetry::events::{Events, NodeEvent};
 
 #[cfg(doctest)]

@@ -1,7 +1,7 @@
 //! Starting and stopping a node.
 
 use std::net::TcpListener;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::AtomicUsize;
 use std::sync::{Arc, OnceLock, RwLock};
 
 use raft_core::{
@@ -19,7 +19,7 @@ use crate::clock::{Clock, wall_clock};
 use crate::config::NodeConfig;
 use crate::driver::apply::{Applier, ApplyQueue, Machine};
 use crate::driver::snapshots::Snapshots;
-use crate::driver::{Driver, DriverState, EventLogger, Founding};
+use crate::driver::{Bootstrap, Driver, DriverState, EventLogger};
 use crate::error::ConfigError;
 use crate::error::{Fatal, StartError};
 use crate::groups::dispatch::GroupEndpoint;
@@ -107,8 +107,7 @@ async fn launch<S: StateMachine>(
 
     // Nothing below can fail.
     let identity = introduce(&config, security, recovered.directory);
-    recovered.enter(&identity);
-    let network = Network::new(&identity, recovered.members(), local_addr);
+    let network = Network::new(&identity, local_addr);
     let draining = recovered.stop_tokens.draining.clone();
     let (handle, task) = recovered.run(&config, stages, &network, true);
     // Only now can the node handle incoming messages.
@@ -193,15 +192,15 @@ impl Recovered {
         })
     }
 
-    /// The members as of the end of the log.
-    pub(crate) fn members(&self) -> &Membership {
-        newest(&self.configurations)
-    }
-
-    /// From now on this log's members decide which nodes may connect.
-    pub(crate) fn enter(&self, identity: &Identity) {
-        identity.joined.fetch_or(self.joined, Ordering::Relaxed);
-        identity.enter_group(self.group, self.configurations.clone(), self.is_empty);
+    /// From now on this log's members decide which nodes may connect, and which are called.
+    fn enter(&self, network: &Network) {
+        network.identity.update(|admission| {
+            admission.enter(self.group, self.configurations.clone(), self.is_empty);
+            if self.joined {
+                admission.mark_joined(self.group);
+            }
+        });
+        network.links.follow(self.group, newest(&self.configurations));
     }
 
     pub(crate) async fn start_stages<S: StateMachine>(
@@ -222,6 +221,9 @@ impl Recovered {
         network: &Arc<Network>,
         is_alone: bool,
     ) -> (RaftHandle<S>, NodeTask) {
+        self.enter(network);
+        let (patience, now) = (config.founding_patience, self.clock.now());
+        let bootstrap = Bootstrap::new(patience, now, self.is_empty, self.joined);
         let Self {
             group, stop_tokens, clock, senders, inbox, applied, wal, mut node, lost, ..
         } = self;
@@ -266,7 +268,7 @@ impl Recovered {
             requests: Arc::clone(&requests),
             shutdown_grace: config.shutdown_grace,
             event_logger: EventLogger::new(),
-            founding: Founding::new(config.founding_patience),
+            bootstrap,
             state: DriverState::starting_at(base, config.segment_bytes),
         };
         let ending = Ending {

@@ -30,6 +30,8 @@ pub struct NodeStatus {
     /// this node knows it; then it never changes.
     #[cfg_attr(feature = "serde", serde(serialize_with = "serialize_id"))]
     pub cluster_id: Option<DirectoryId>,
+    /// Set while this node has an empty log and waits to be [added](crate::RaftHandle::add_member).
+    pub joining: Option<Joining>,
     /// This node's outgoing links to the other members, in order of their ids.
     pub peers: Vec<PeerLink>,
     /// The random number that identifies this node's data directory.
@@ -39,6 +41,17 @@ pub struct NodeStatus {
     pub log: LogStatus,
     /// The lengths of the node's queues.
     pub queues: QueueDepths,
+}
+
+/// The reason why an empty node waits to be added to a cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize), serde(rename_all = "snake_case"))]
+#[non_exhaustive]
+pub enum Joining {
+    /// It was told to [join](crate::NodeConfig::join), or its peers have a cluster without it.
+    NewMember,
+    /// The member with its number has another data directory, and must be removed first.
+    Replacement,
 }
 
 /// Serializes an id as 32 hexadecimal digits.
@@ -132,6 +145,7 @@ impl Publisher {
             raft,
             cluster: identity.cluster.clone(),
             cluster_id: node.cluster_id(),
+            joining: None,
             peers: links.statuses(),
             incarnation: identity.incarnation,
             log,
@@ -162,6 +176,11 @@ impl Publisher {
     /// When [`publish`](Self::publish) must be called again at the latest.
     pub(crate) fn due(&self) -> Moment {
         self.due.unwrap_or(Moment::FAR_FUTURE)
+    }
+
+    /// Publishes whether this node waits to be added, and returns whether that has changed.
+    pub(crate) fn set_joining(&self, joining: Option<Joining>) -> bool {
+        self.status.send_if_modified(|it| std::mem::replace(&mut it.joining, joining) != joining)
     }
 
     /// Publishes an event of the node.
@@ -230,7 +249,8 @@ impl Publisher {
         self.gauges.tell(&raft);
         // A removed node still knows its last leader, so requests check whether that leader still
         // sends to it.
-        let is_left_out = was_removed || links.is_called_a_stranger();
+        let has_log = raft.last > LogPosition::ZERO;
+        let is_left_out = was_removed || has_log && links.is_called_a_stranger();
         let is_gone = was_removed && now >= node.led_until().after(REMOVED_AFTER);
         self.leadership.send_if_modified(|leadership| {
             let before = (leadership.is_left_out, leadership.is_gone);

@@ -27,6 +27,9 @@
 //! | term, commit, applied never fall | `nodes.rs: check_indexes` | `explain` |
 //! | match never falls, per leadership and incarnation of the peer | `nodes.rs: check_match` | – |
 //! | one vote per term, over all lives of a node | `nodes.rs: check_indexes`, `check_vote` | `handle_request_vote_request`, `restart` |
+//! | only the directory that a configuration names counts for a member | `nodes.rs: check_commit` | `note`, `counted` |
+//! | the cluster has one id, which never changes | – | `learn_cluster_id` |
+//! | voters of the committed configuration admit each other | `../simulation/doors.rs: call` | – |
 //! | a leader steps down only for a reason, and when it is removed; a committed joint phase ends | `nodes.rs: check_duties` | – |
 //! | Leader Append-Only | `nodes.rs: check_leader` | `explain_appended` |
 //! | any two majorities of consecutive configurations overlap | `nodes.rs: check_leader` | `client_request` |
@@ -146,6 +149,7 @@ impl Checker {
         let node = member.node.as_ref().expect("it was started just now");
         let status = node.status();
         if let Some(spec) = &mut self.spec {
+            spec.identify(id, member.directory, member.joined);
             spec.start(id, found);
         }
         self.last_seen.insert(id, Seen::starting(&status));

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use raft_core::{
-    Clocks, Config, DirectoryId, Input, Instant, LogIndex, Membership, Node, NodeId, Output,
+    Clocks, Config, DirectoryId, Input, Instant, LogIndex, Membership, Node, NodeId, Origin, Output,
 };
 use raft_wal::{OpenError, Repair, WalError};
 
@@ -49,6 +49,8 @@ pub struct Cluster<D = Disk, M = DigestMachine> {
     directories: u128,
     /// How many lives each destroyed member had: its number may come back.
     past_lives: BTreeMap<NodeId, u64>,
+    /// The origin of each node's messages, which outlive the node.
+    origins: BTreeMap<NodeId, Origin>,
     /// Nodes that stopped because of a disk error, with that error. The caller empties the list.
     pub failed: Vec<(NodeId, WalError)>,
     config: Box<dyn Fn(NodeId, u64) -> Config>,
@@ -78,6 +80,7 @@ impl<D: Storage, M: StateMachine> Cluster<D, M> {
             directories: 0,
             saved: BTreeMap::new(),
             past_lives: BTreeMap::new(),
+            origins: BTreeMap::new(),
             failed: Vec::new(),
             config: Box::new(config),
             empty_disk: Box::new(empty_disk),
@@ -263,7 +266,13 @@ impl<D: Storage, M: StateMachine> Cluster<D, M> {
             let applied = sender.reported();
             self.node_mut(id).note_applied(envelope.from, applied);
         }
-        self.node_mut(id).step(now, input);
+        match input {
+            Input::Message(envelope) => {
+                let origin = self.origins.get(&envelope.from).copied().unwrap_or_default();
+                self.node_mut(id).receive(now, origin, envelope);
+            }
+            input => self.node_mut(id).step(now, input),
+        }
         self.node(id).check_invariants();
         self.checker.on_step(&self.members, id, &cause);
     }
@@ -292,6 +301,7 @@ impl<D: Storage, M: StateMachine> Cluster<D, M> {
         let member = self.members.get_mut(&id).unwrap_or_else(|| panic!("there is no {id}"));
         let node = member.node.as_mut().unwrap_or_else(|| panic!("{id} does not run"));
         node.poll(&mut member.output);
+        self.origins.insert(id, node.origin());
         let Output {
             write,
             messages,

@@ -8,6 +8,10 @@
 //! of messages, entries and memberships with `raft-core`, and none of its logic; it counts quorums
 //! over sets.
 //!
+//! A server is a number *and* a directory: a vote or an acknowledgement counts for a member only if
+//! it comes from the directory that the counting configuration names. All servers that know the id
+//! of the cluster know the same, and keep it.
+//!
 //! [`Spec::observe`] receives every step of every node, with its cause, and must find actions that
 //! explain the changes (`spec/refine.rs`). [`Spec::send`] receives every message and checks that it
 //! is true (`spec/messages.rs`). A step without an explanation is a defect; the error names the
@@ -25,7 +29,8 @@ mod server;
 use std::collections::{BTreeMap, BTreeSet};
 
 use raft_core::{
-    Entry, GroupId, HardState, LogIndex, LogPosition, Membership, NodeId, Payload, RoleKind, Term,
+    DirectoryId, Entry, GroupId, HardState, LogIndex, LogPosition, Membership, NodeId, Payload,
+    RoleKind, Term,
 };
 
 use crate::storage::durable::Durable;
@@ -45,6 +50,9 @@ pub struct Spec {
     configurations: BTreeMap<LogPosition, Membership>,
     /// The entries that some leader has committed.
     committed: Log,
+    /// The directory that has each number now, and whether it joined under an old number.
+    identities: BTreeMap<NodeId, (Option<DirectoryId>, bool)>,
+    cluster_id: Option<DirectoryId>,
     /// The Raft group of this specification: it ignores messages of other groups.
     pub group: GroupId,
     /// How many steps of nodes were explained.
@@ -81,6 +89,11 @@ pub(crate) fn is_quorum(configuration: &Membership, servers: &BTreeSet<NodeId>) 
     };
     let joint = !configuration.outgoing().is_empty();
     majority(configuration.voters()) && (!joint || majority(configuration.outgoing()))
+}
+
+/// Whether a message from this directory counts for the member with this number.
+fn counted(configuration: &Membership, id: NodeId, directory: Option<DirectoryId>) -> bool {
+    configuration.directory(id).is_none_or(|named| directory.is_none_or(|it| it == named))
 }
 
 /// Whether the second configuration may follow the first (§6, thesis §4.1).
@@ -140,13 +153,17 @@ impl Spec {
             let durable = before.log.at(before.durable).expect("durable up to there");
             refuse(log.contains(durable) || lost >= durable, "an entry that was durable is gone")?;
         }
-        if base == LogPosition::ZERO {
-            // All servers begin with the same configuration, also those that join later.
+        let has_joined = self.identities.get(&id).is_some_and(|(_, joined)| *joined);
+        if base == LogPosition::ZERO && !has_joined {
+            // All servers begin with the same configuration, also those that join with a new number.
             let first = disk.base.membership.clone();
             let first = self.configurations.entry(LogPosition::ZERO).or_insert(first);
             refuse(*first == disk.base.membership, "another cluster")?;
         }
-        let configurations = self.configurations_in(&log);
+        let mut configurations = self.configurations_in(&log);
+        if disk.base.membership_index == LogIndex(0) && has_joined {
+            configurations[0].1 = disk.base.membership.clone();
+        }
         let promised = self.servers.get(&id).map(|before| before.promised).unwrap_or_default();
         let server = Server {
             role: RoleKind::Follower,
@@ -166,9 +183,19 @@ impl Spec {
             lost,
             announced: BTreeSet::new(),
             promised,
+            cluster_id: None,
         };
         self.servers.insert(id, server);
         Ok(())
+    }
+
+    /// A server learns the id of the cluster, or still knows it.
+    fn learn_cluster_id(&mut self, id: NodeId, known: Option<DirectoryId>) -> Explained {
+        let refuse = |holds, why| require(holds, "LearnClusterId", why);
+        let before = std::mem::replace(&mut self.server(id).cluster_id, known);
+        refuse(before.is_none() || before == known, "the id has changed")?;
+        self.cluster_id = self.cluster_id.or(known);
+        refuse(known.is_none() || known == self.cluster_id, "another server knows another id")
     }
 
     /// A server receives a message with a newer term.
@@ -290,7 +317,9 @@ impl Spec {
         let refuse = |holds, why| require(holds, "AdvanceCommitIndex", why);
         let position = server.log.at(to);
         refuse(position.is_some_and(|it| it.term == server.current_term), "not of its term")?;
-        let acknowledged = server.match_index.iter().filter(|(_, (_, index))| *index >= to);
+        let acknowledged = server.match_index.iter().filter(|&(&peer, &(directory, _, index))| {
+            index >= to && counted(&server.configuration().1, peer, directory)
+        });
         let mut agree: BTreeSet<NodeId> = acknowledged.map(|(&peer, _)| peer).collect();
         if position.is_some_and(|position| disk.contains(position)) {
             agree.insert(id);

@@ -32,8 +32,8 @@ pub struct WalConfig {
     /// The Raft group of the log, 0 by default. Needed only to repair a log that has lost all of its
     /// records; otherwise these decide.
     pub group: GroupId,
-    /// The initial members of a new cluster, the same on every node. Used only when the directory
-    /// is new; later the members in the log count.
+    /// The initial members of a new cluster, the same on every node. Used only while the log has
+    /// no vote and no entry; later the members in the log count.
     pub membership: Membership,
     /// The length of a segment, a multiple of 4096 between [`SEGMENT_BYTES_MIN`] and
     /// [`SEGMENT_BYTES_MAX`]; 16 MiB by default. A single write that needs more gets a longer

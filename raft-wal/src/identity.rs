@@ -46,8 +46,7 @@ pub(crate) struct Stored {
     /// Whether the log was ever opened completely. From then on it always has a segment; before,
     /// the node promised nothing.
     pub(crate) established: bool,
-    /// Whether the directory was created to join a cluster whose first members did not include this
-    /// node.
+    /// Whether the node joined a cluster, instead of being one of its first members.
     pub(crate) joined: bool,
     /// The version of the file; version 2 does not record who joined.
     pub(crate) version: u32,
@@ -58,8 +57,7 @@ impl Stored {
     pub(crate) fn draw(disk: &dyn Disk, config: &WalConfig) -> Result<Self, DiskError> {
         let incarnation = u128::from(random(disk)?) << 64 | u128::from(random(disk)?);
         let identity = Identity { cluster: config.cluster.clone(), node: config.node, incarnation };
-        let joined = !config.membership.contains(config.node);
-        Ok(Self { identity, established: false, joined, version: FORMAT_VERSION })
+        Ok(Self { identity, established: false, joined: false, version: FORMAT_VERSION })
     }
 
     /// Loads the identity, and reports whether both copies are intact.
@@ -91,6 +89,13 @@ impl Stored {
         file.sync()?;
         file.rename(disk, IDENTITY_FILE.to_owned())?;
         sync_directory(disk)
+    }
+
+    /// Records that the node of this directory joins a cluster.
+    pub(crate) fn mark_joined(disk: &dyn Disk) -> Result<(), DiskError> {
+        let unreadable = |error| DiskError::of("read", IDENTITY_FILE)(std::io::Error::other(error));
+        let (stored, _) = Self::load(disk).map_err(unreadable)?;
+        Self { joined: true, version: FORMAT_VERSION, ..stored }.store(disk)
     }
 
     /// Refuses a directory with another owner.

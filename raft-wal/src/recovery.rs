@@ -4,11 +4,12 @@
 use std::io;
 use std::sync::Arc;
 
-use raft_core::{LogPosition, Restored, Snapshot};
+use raft_core::{HardState, LogPosition, Restored, Snapshot};
 
 use crate::config::WalConfig;
 use crate::disk::{Disk, Guarded, remove, sync_directory};
 use crate::error::{DiskError, OpenError};
+use crate::format::FORMAT_VERSION;
 use crate::identity::{IDENTITY_FILE, Identity, Stored, remove_temporary_files};
 use crate::log::Log;
 pub use crate::report::{Damage, RecoveryReport};
@@ -51,9 +52,17 @@ impl Log {
 fn open(disk: Arc<dyn Disk>, config: &WalConfig) -> Result<OpenedLog, OpenError> {
     let disk: Arc<dyn Disk> = Arc::new(Guarded::new(disk));
     let names = disk.list().map_err(DiskError::of("list", &config.dir.display().to_string()))?;
-    let (stored, intact) = identify(disk.as_ref(), config, &names)?;
+    let (mut stored, intact) = identify(disk.as_ref(), config, &names)?;
     let directory = stored.identity.incarnation;
-    let plan = plan::plan(disk.as_ref(), config, &stored, &names)?;
+    let mut plan = plan::plan(disk.as_ref(), config, &stored, &names)?;
+    if is_blank(&plan) && plan.restored.base.membership != config.membership {
+        stored = reset(disk.as_ref(), stored, &names)?;
+        plan = plan::create(config, &stored, &[])?;
+    }
+    if plan.report.created {
+        (stored.joined, stored.version) =
+            (!config.membership.contains(config.node), FORMAT_VERSION);
+    }
     let Plan {
         restored,
         log,
@@ -90,6 +99,23 @@ fn open(disk: Arc<dyn Disk>, config: &WalConfig) -> Result<OpenedLog, OpenError>
     report.conclude(&restored, intact);
     tell(config, &restored, &report);
     Ok(OpenedLog { log, restored, identity, report })
+}
+
+/// Whether the log has never had a vote or an entry, so that its node has promised nothing.
+fn is_blank(Plan { restored, report, .. }: &Plan) -> bool {
+    restored.is_new() && restored.hard_state == HardState::default() && report.damage.is_none()
+}
+
+/// Removes the segments of a blank log, so that it can begin again with other members.
+fn reset(disk: &dyn Disk, stored: Stored, names: &[String]) -> Result<Stored, OpenError> {
+    let stored = Stored { established: false, ..stored };
+    stored.store(disk)?;
+    // The newest first: after a crash, the rest is the log of an earlier start.
+    for file in segment_files(names)?.iter().rev() {
+        remove(disk, &file.name)?;
+        sync_directory(disk)?;
+    }
+    Ok(stored)
 }
 
 /// Writes a snapshot again before the log relies on it more. Returns false if there is no room and

@@ -41,8 +41,8 @@ pub struct RecoveryReport {
     pub limping: bool,
     /// Whether the directory was new.
     pub created: bool,
-    /// Whether the directory was created to join a cluster: the [members](crate::WalConfig::membership) in
-    /// its first configuration did not include this node. For [`raft_core::Config::joined`].
+    /// Whether the node joined a cluster: the initial [members](crate::WalConfig::membership) did not
+    /// include it, or it was [marked](crate::Wal::mark_joined). For [`raft_core::Config::joined`].
     pub joined: bool,
 }
 

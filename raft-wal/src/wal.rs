@@ -153,6 +153,7 @@ enum Job {
     Write(Write),
     Compact(LogBase),
     Rewrite(Vec<Entry>, OnRewritten),
+    MarkJoined,
 }
 
 /// Gets each completion. Boxed, so that the threads of the log are compiled once, not for each caller.
@@ -255,6 +256,12 @@ impl Wal {
         on_rewritten: impl FnOnce(Result<(), WalError>) + Send + 'static,
     ) {
         self.push(Job::Rewrite(entries, Box::new(on_rewritten)));
+    }
+
+    /// Records that the node joins a cluster although it was among the initial members
+    /// ([`RecoveryReport::joined`]). That is durable before any later write.
+    pub fn mark_joined(&self) {
+        self.push(Job::MarkJoined);
     }
 
     fn push(&self, job: Job) {

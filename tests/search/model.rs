@@ -125,3 +125,21 @@ fn e8_again() {
 fn e9_number_again() {
     check(configurations::e9_number_again);
 }
+
+#[test]
+fn e10_replaced_node_returns() {
+    check(configurations::e10_replaced_node_returns);
+}
+
+/// Counted by number, the vote of the old node elects a leader that lacks a committed entry.
+#[test]
+fn e10_without_origins_breaks_safety() {
+    let Configuration { mut cluster, prologue, .. } =
+        configurations::e10_replaced_node_returns(Size::Small);
+    cluster.tells_origin = false;
+    cluster.bounds.set("proposal=0 read=0").expect("these are bounds");
+    let broken = explore(&cluster, prologue).broken.expect("an invariant breaks");
+    let path = broken.path.join("\n");
+    assert!(broken.what.starts_with("Election Safety"), "{}\n{path}", broken.what);
+    assert!(path.contains("> n3@2 → n1 RequestVoteReply granted"), "{path}");
+}

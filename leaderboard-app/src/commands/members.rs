@@ -60,35 +60,25 @@ pub(super) async fn add(
     let (view, _) = client.describe_by_leader().await?;
     // Only the leader knows for certain: a removed node still considers itself a member.
     let leader_says = view.leader == Some(view.node);
-    match view.member(id).filter(|_| leader_says) {
-        Some(member) => {
-            if let Some(known) = member.raft.as_deref().filter(|known| *known != raft.as_str()) {
-                progress(&format!(
-                    "node {id} is already a member, at {known}: to change its address, restart \
-                     it with --advertise"
-                ));
-            }
-            if member.votes() {
-                return promote(client, id).await;
-            }
-            if learner {
-                say(&format!("node {id} is a learner already"));
-                return Ok(());
-            }
-        }
-        None => {
-            check_new(&view, raft, http)?;
-            check_order(client, raft).await?;
-            let body = json!({ "id": id, "raft": raft.as_str(), "http": http.as_str(),
-                               "learner": true });
-            let path = "/v1/cluster/members";
-            let added = client.operate(&Method::POST, path, Some(&body), client.timeout).await;
-            added.map_err(|request_error| request_error.tell(client.guessing))?;
-            if learner {
-                say(&format!("node {id} is a learner now"));
-                return Ok(());
-            }
-        }
+    let member = view.member(id).filter(|_| leader_says);
+    if member.is_none() {
+        check_new(&view, raft, http)?;
+        check_order(client, raft).await?;
+    }
+    // Also for a member: the leader checks that the node at this address is that member.
+    let body = json!({ "id": id, "raft": raft.as_str(), "http": http.as_str(), "learner": true });
+    let added =
+        client.operate(&Method::POST, "/v1/cluster/members", Some(&body), client.timeout).await;
+    added.map_err(|request_error| request_error.tell(client.guessing))?;
+    if member.is_some_and(super::view::MemberView::votes) {
+        return promote(client, id).await;
+    }
+    if learner {
+        say(&format!(
+            "node {id} is a learner {}",
+            if member.is_some() { "already" } else { "now" }
+        ));
+        return Ok(());
     }
     progress(&format!(
         "node {id} is a learner; it becomes a voter when it has caught up (Ctrl-C keeps it a \

@@ -61,8 +61,8 @@ pub struct NodeArgs {
         value_parser = member
     )]
     pub peers: Vec<(NodeId, String)>,
-    /// Join an existing cluster: wait until `leaderboard members add` adds this node. Ignored once the node
-    /// has a log
+    /// Never found a cluster: wait until `leaderboard members add` adds this node. Without this, an empty
+    /// node waits only if one of its --peers has a cluster. Ignored once the node has a log
     #[arg(long, env = "LEADERBOARD_JOIN")]
     pub join: bool,
     /// Raft address that this node reports to the others [default: --raft with --join; otherwise the others

@@ -229,3 +229,48 @@ fn each_group_counts_on_the_directories_that_it_knows() {
     one.admission.leave(GROUP);
     assert_eq!(one.admits(&three), Ok(()));
 }
+
+#[test]
+fn replaced_node_is_refused_after_a_restart_and_whatever_it_has_appended() {
+    let (before, after) = (named(&[1, 2, 3], &[], &[]), named(&[1, 2, 3], &[], &[(3, 33)]));
+    let restarted = Peer::new(1, &[(2, before.clone()), (8, named(&[1, 2], &[], &[])), (9, after)]);
+    let never_committed = before.with_learner(id(4)).unwrap();
+    let cut_off = Peer::new(3, &[(2, before.clone()), (3000, never_committed)]);
+    for former in [Peer::new(3, &[(2, before)]), cut_off] {
+        assert_eq!(restarted.admits(&former), Err(NotAdmitted::OtherDirectory));
+    }
+}
+
+#[test]
+fn leader_that_was_cut_off_while_naming_the_cluster_admits_a_newcomer() {
+    let cut_off = Peer::new(1, &[(0, members(&[1, 2, 3], &[])), (2, named(&[1, 2, 3], &[], &[]))]);
+    let others = [2, 3, 4].map(|number| (id(number), directory(u128::from(number) * 10)));
+    let later = members(&[1, 2, 3, 4], &[]).named(Some(directory(20)), others);
+    assert_eq!(cut_off.admits(&Peer::new(4, &[(9, later)])), Ok(()));
+}
+
+/// The log of the node that began alone is damaged before the entry that added the others.
+#[test]
+fn node_that_believes_to_be_alone_admits_a_log_that_names_its_directory() {
+    let mut damaged = Admission::with_directory(id(1), Some(directory(10)));
+    damaged.enter(GROUP, vec![(LogIndex(0), members(&[1], &[]))], false);
+    let greeting = |members| Peer::new(2, &[(9, members)]).admission.greeting(Some(directory(20)));
+    assert_eq!(damaged.admit(&greeting(named(&[1, 2, 3], &[], &[])), None), Ok(()));
+    let replaced = greeting(named(&[1, 2, 3], &[], &[(1, 11)]));
+    assert_eq!(damaged.admit(&replaced, None), Err(NotAdmitted::Displaced));
+}
+
+#[test]
+fn restored_node_admits_only_voters_with_the_same_backup() {
+    let restored = |number, digest: u128| {
+        let cluster = DirectoryId::of_restored_cluster(digest << 64);
+        Peer::new(number, &[(77, members(&[1, 2, 3], &[]).named(Some(cluster), []))])
+    };
+    let one = restored(1, 5);
+    assert_eq!(one.admits(&restored(2, 5)), Ok(()));
+    assert!(matches!(one.admits(&restored(2, 6)), Err(NotAdmitted::OtherCluster { .. })));
+    let empty = Peer::new(2, &[(0, members(&[1, 2, 3], &[]))]);
+    assert_eq!(one.admits(&empty), Err(NotAdmitted::OtherDirectory));
+    let bootstrapping = Peer::new(2, &[(1, members(&[1, 2, 3], &[]))]);
+    assert_eq!(one.admits(&bootstrapping), Err(NotAdmitted::Stranger));
+}

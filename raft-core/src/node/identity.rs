@@ -46,6 +46,9 @@ impl Node {
     /// cluster, and is added to an existing one instead. Store that before any later write.
     pub fn mark_joined(&mut self) {
         self.config.joined = true;
+        if matches!(self.role, Role::PreCandidate(_) | Role::Candidate(_)) {
+            self.become_follower(self.hard_state.term);
+        }
     }
 
     /// Takes the id of the cluster from the log, as soon as it is certain.
@@ -109,10 +112,14 @@ impl Node {
     /// no longer counts.
     pub(super) fn note_disk(&mut self, from: NodeId, origin: Origin, incarnation: Incarnation) {
         let disk = PeerDisk { id: from, directory: origin.directory, incarnation };
-        let is_same = |it: &PeerDisk| {
+        let is_same = |it: &&mut PeerDisk| {
             (it.id, it.incarnation) == (from, incarnation) && !differ(it.directory, disk.directory)
         };
-        if self.disks.iter().any(is_same) || self.membership().contradicts(from, disk.directory) {
+        if let Some(known) = self.disks.iter_mut().find(is_same) {
+            known.directory = known.directory.or(disk.directory);
+            return;
+        }
+        if self.membership().contradicts(from, disk.directory) {
             return;
         }
         // Only members and a leader's peers count, which bounds this list. A leader still counts

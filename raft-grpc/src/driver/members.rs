@@ -1,68 +1,17 @@
-//! Cluster membership: founding the cluster, and recording the members' directories in its log.
+//! Cluster membership: recording the members' directories in the log, and following its changes.
 
 use std::time::Duration;
 
-use raft_core::{Event, Founding as Wait, GroupId, Instant as Moment, Node, RoleKind};
+use raft_core::{Event, GroupId, Instant as Moment, Membership, Node, NodeId, RoleKind};
 
 use super::Driver;
-use crate::error::Fatal;
 use crate::links::handshake::Identity;
 use crate::links::peer::Links;
-
-/// How often a founder checks whether all other founders are reachable.
-const FOUNDERS_SOUGHT: Duration = Duration::from_millis(20);
 
 /// How often a leader checks whether its log lacks the directory of a member.
 const NAMING_INTERVAL: Duration = Duration::from_millis(50);
 
-/// The [wait](Wait) of a founder for all other founders.
-#[derive(Debug)]
-pub(crate) struct Founding {
-    wait: Wait,
-    patience: Duration,
-    /// When to check for them next; never again after the cluster is founded.
-    due: Moment,
-}
-
-impl Founding {
-    pub(crate) fn new(patience: Duration) -> Self {
-        Self { wait: Wait::new(patience), patience, due: Moment::default() }
-    }
-
-    pub(super) fn due(&self) -> Moment {
-        self.due
-    }
-}
-
 impl Driver {
-    /// Keeps a founder from starting an election until all others are there, or its patience is
-    /// over.
-    pub(super) fn found_with_all(&mut self, now: Moment) -> Result<(), Fatal> {
-        if now < self.founding.due {
-            return Ok(());
-        }
-        if !self.identity.is_founder() {
-            self.founding.due = Moment::FAR_FUTURE;
-            self.node.campaign_from(now);
-            return Ok(());
-        }
-        if let Some(why) = self.links.forbids_founding() {
-            return Err(why);
-        }
-        self.founding.due = now.after(FOUNDERS_SOUGHT);
-        let own = self.publisher.id();
-        let members = self.node.status().membership;
-        let Founding { wait, patience, due: _ } = &mut self.founding;
-        let is_new = wait.is_new();
-        let from = wait.look(now, own, &members, |id| self.identity.founds(id));
-        if is_new && from > now {
-            tracing::info!(node = %own, "founds a cluster: waiting up to {patience:?} for all \
-                other nodes");
-        }
-        self.node.campaign_from(from);
-        Ok(())
-    }
-
     /// Records the directories of the members, and the cluster, in the log. From then on every node
     /// with the log can distinguish a member from one that has lost its disk, and this cluster from
     /// another. A single node is recorded when it adds others.
@@ -72,12 +21,27 @@ impl Driver {
         }
         self.state.naming_due = now.after(NAMING_INTERVAL);
         let status = self.node.status();
-        let named = self.identity.name(&status.membership);
+        let named = self.named(&status.membership, &status.membership);
         if named != status.membership && named.nodes().nth(1).is_some() {
             let expected = Some(status.membership_index);
             // If the change is refused now, the next check is soon.
             let _ = self.node.change_membership(now, self.links.time.now(), &named, expected);
         }
+    }
+
+    /// The `target` of a change from `members`, with all names that can be recorded now.
+    pub(super) fn named(&self, members: &Membership, target: &Membership) -> Membership {
+        match self.older_member(members) {
+            Some(_) => target.clone(),
+            None => self.identity.name(target, self.node.cluster_id()),
+        }
+    }
+
+    /// A member that may run an older program. In a log of that program, only a leader that sees
+    /// all voters upgraded names the cluster: no node can then drop the name and choose another.
+    pub(super) fn older_member(&self, members: &Membership) -> Option<NodeId> {
+        let is_upgrade = members.cluster().is_none() && !self.bootstrap.began_empty;
+        self.identity.older_member(members, is_upgrade)
     }
 }
 
@@ -99,7 +63,7 @@ pub(super) fn follow_members(
             identity.on_snapshot(group, &status.membership, status.membership_index);
             links.follow(group, &status.membership);
         }
-        Event::Committed { index } => links.renew(&identity.on_committed(group, *index)),
+        Event::Committed { index } => identity.on_committed(group, *index),
         _ => {}
     }
 }

@@ -100,13 +100,13 @@ impl Driver {
             // A node votes only if its own log has its directory, so the directory is recorded
             // first.
             if status.membership.directory(id).is_none()
-                && let Some(older) = self.identity.older_member(&status.membership)
+                && let Some(older) = self.older_member(&status.membership)
                 && older != id
             {
                 return Err(OrderError::OlderMember { id, older });
             }
         }
-        if promotes && self.identity.name(&status.membership) != status.membership {
+        if promotes && self.named(&status.membership, &status.membership) != status.membership {
             self.state.naming_due = now;
             self.name_members(now);
             return Err(ChangeRefusal::InFlight { index: status.membership_index }.into());
@@ -116,16 +116,12 @@ impl Driver {
         let index = status.membership_index;
         match target(&status.membership, edit)? {
             Some(target) => {
-                let (target, time) = (self.identity.name(&target), self.links.time.now());
+                let (target, time) =
+                    (self.named(&status.membership, &target), self.links.time.now());
                 let change = self.node.change_membership(now, time, &target, Some(index))?;
                 Ok(Some(change))
             }
-            None if settled => match edit {
-                Edit::AddLearner { id, .. } | Edit::Promote(id) if self.identity.is_wiped(*id) => {
-                    Err(OrderError::LostDirectory(*id))
-                }
-                _ => Ok(None),
-            },
+            None if settled => Ok(None),
             None => Err(ChangeRefusal::InFlight { index }.into()),
         }
     }

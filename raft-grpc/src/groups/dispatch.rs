@@ -11,12 +11,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 
-use raft_core::{Envelope, GroupId, LogIndex, NodeId};
+use raft_core::{Envelope, GroupId, LogIndex, NodeId, Origin};
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, timeout, timeout_at};
 
-use crate::inbox::Senders;
 use crate::inbox::pending::{Accepts, Proposal};
+use crate::inbox::{Frame, Senders};
 use crate::orders::Orders;
 use crate::queue::Sender;
 use crate::telemetry::meters::undelivered_messages;
@@ -33,7 +33,7 @@ pub(crate) struct Groups {
 /// The queues of one group for everything that other nodes send to it.
 #[derive(Debug)]
 pub(crate) struct GroupEndpoint {
-    pub(crate) frames: mpsc::Sender<Vec<Envelope>>,
+    pub(crate) frames: mpsc::Sender<Frame>,
     pub(crate) gone: mpsc::Sender<NodeId>,
     /// The applied indexes of the peers' state machines.
     pub(crate) peers_applied: mpsc::Sender<(NodeId, LogIndex)>,
@@ -89,15 +89,20 @@ impl Groups {
     }
 
     /// Delivers messages to their groups. The order within each group is kept.
-    pub(crate) async fn deliver(&self, envelopes: Vec<Envelope>) {
+    pub(crate) async fn deliver(
+        &self,
+        envelopes: Vec<Envelope>,
+        origin: impl Fn(GroupId) -> Origin,
+    ) {
         let mut by_group: BTreeMap<GroupId, Vec<Envelope>> = BTreeMap::new();
         for envelope in envelopes {
             by_group.entry(envelope.group).or_default().push(envelope);
         }
         // One deadline for all groups, so that the delays of slow groups do not add up.
         let patience_ends = Instant::now() + PATIENCE;
-        for (group, own) in by_group {
-            let count = own.len() as u64;
+        for (group, envelopes) in by_group {
+            let count = envelopes.len() as u64;
+            let own = Frame { origin: origin(group), envelopes };
             let is_delivered = match self.endpoint(group) {
                 Some(endpoint) => endpoint.take_in(own, || self.is_single(), patience_ends).await,
                 None => false,
@@ -128,7 +133,7 @@ impl GroupEndpoint {
     /// Returns false if the messages were dropped.
     async fn take_in(
         &self,
-        envelopes: Vec<Envelope>,
+        frame: Frame,
         is_alone: impl Fn() -> bool,
         patience_ends: Instant,
     ) -> bool {
@@ -137,7 +142,7 @@ impl GroupEndpoint {
             room => room.ok(),
         };
         self.is_behind.store(room.is_none(), Ordering::Relaxed);
-        room.map(|room| room.send(envelopes)).is_some()
+        room.map(|room| room.send(frame)).is_some()
     }
 
     /// Waits for space in the inbox, if that delays no other group.
@@ -145,7 +150,7 @@ impl GroupEndpoint {
         &self,
         is_alone: impl Fn() -> bool,
         patience_ends: Instant,
-    ) -> Option<mpsc::Permit<'_, Vec<Envelope>>> {
+    ) -> Option<mpsc::Permit<'_, Frame>> {
         while is_alone() {
             // The timeout lets this notice when another group has started.
             if let Ok(room) = timeout(PATIENCE, self.frames.reserve()).await {
@@ -172,7 +177,21 @@ mod tests {
         Envelope { group, from, to, term, incarnation, message: Message::TimeoutNow }
     }
 
-    fn open(groups: &Groups, group: u64) -> mpsc::Receiver<Vec<Envelope>> {
+    struct Inbox(mpsc::Receiver<Frame>);
+
+    impl Inbox {
+        async fn recv(&mut self) -> Option<Vec<Envelope>> {
+            self.0.recv().await.map(|frame| frame.envelopes)
+        }
+    }
+
+    impl Groups {
+        async fn send(&self, envelopes: Vec<Envelope>) {
+            self.deliver(envelopes, |_| Origin::default()).await;
+        }
+    }
+
+    fn open(groups: &Groups, group: u64) -> Inbox {
         let (frames, inbox) = mpsc::channel(2);
         let (proposals, _) = queue(1, 1);
         let orders = Orders::new(mpsc::channel(1).0);
@@ -189,7 +208,7 @@ mod tests {
             is_behind,
         };
         groups.open(GroupId(group), endpoint);
-        inbox
+        Inbox(inbox)
     }
 
     #[tokio::test]
@@ -197,11 +216,11 @@ mod tests {
         let groups = Groups::default();
         let (mut one, mut two) = (open(&groups, 1), open(&groups, 2));
         let frame = [(1, 1), (3, 2), (2, 3), (1, 4), (2, 5)];
-        groups.deliver(frame.map(|(group, term)| message(group, term)).into()).await;
+        groups.send(frame.map(|(group, term)| message(group, term)).into()).await;
         assert_eq!(one.recv().await, Some(vec![message(1, 1), message(1, 4)]));
         assert_eq!(two.recv().await, Some(vec![message(2, 3), message(2, 5)]));
         groups.close(GroupId(1));
-        groups.deliver(vec![message(1, 1), message(2, 2)]).await;
+        groups.send(vec![message(1, 1), message(2, 2)]).await;
         assert_eq!(one.recv().await, None);
         assert_eq!(two.recv().await, Some(vec![message(2, 2)]));
     }
@@ -213,12 +232,12 @@ mod tests {
         let (mut slow, mut fast) = (open(&groups, 1), open(&groups, 2));
         let begin = tokio::time::Instant::now();
         for term in 1..=50 {
-            groups.deliver(vec![message(1, term), message(2, term)]).await;
+            groups.send(vec![message(1, term), message(2, term)]).await;
             assert_eq!(fast.recv().await, Some(vec![message(2, term)]));
         }
         assert!((PATIENCE..2 * PATIENCE).contains(&begin.elapsed()), "{:?}", begin.elapsed());
         assert_eq!(slow.recv().await, Some(vec![message(1, 1)]));
-        groups.deliver(vec![message(1, 51)]).await;
+        groups.send(vec![message(1, 51)]).await;
         assert_eq!(slow.recv().await, Some(vec![message(1, 2)]));
         assert_eq!(slow.recv().await, Some(vec![message(1, 51)]));
     }
@@ -229,7 +248,7 @@ mod tests {
         let _inboxes: Vec<_> = (0..20).map(|group| open(&groups, group)).collect();
         let begin = Instant::now();
         for term in 1..=3 {
-            groups.deliver((0..20).map(|group| message(group, term)).collect()).await;
+            groups.send((0..20).map(|group| message(group, term)).collect()).await;
         }
         assert!((PATIENCE..2 * PATIENCE).contains(&begin.elapsed()), "{:?}", begin.elapsed());
     }
@@ -239,7 +258,7 @@ mod tests {
     async fn a_frame_for_very_many_groups_is_delivered_at_once() {
         let begin = std::time::Instant::now();
         let frame = (0..100_000).map(|group| message(group, 1)).collect();
-        Groups::default().deliver(frame).await;
+        Groups::default().send(frame).await;
         assert!(begin.elapsed() < Duration::from_secs(10), "{:?}", begin.elapsed());
     }
 
@@ -249,7 +268,7 @@ mod tests {
         let mut inbox = open(&groups, 0);
         let all = async {
             for term in 1..=50 {
-                groups.deliver(vec![message(0, term)]).await;
+                groups.send(vec![message(0, term)]).await;
             }
         };
         let taken = async {
@@ -268,7 +287,7 @@ mod tests {
             let groups = Arc::clone(&groups);
             async move {
                 for term in 1..=3 {
-                    groups.deliver(vec![message(0, term), message(1, term)]).await;
+                    groups.send(vec![message(0, term), message(1, term)]).await;
                 }
             }
         });

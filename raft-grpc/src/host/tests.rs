@@ -33,7 +33,7 @@ fn knows_the_other(host: &Host) -> (bool, bool) {
 #[tokio::test]
 async fn a_host_knows_the_members_of_the_groups_that_run_and_forgets_them_with_the_last() {
     let host = start(Arc::new(SimDisk::new(1).for_this_life()), 2).await;
-    assert_eq!(knows_the_other(&host), (true, true), "they are configured");
+    assert_eq!(knows_the_other(&host), (false, false), "no log can judge it");
     for group in [1, 2] {
         let _running = host.start_group(GroupId(group), Count(0)).await.unwrap();
     }
@@ -44,25 +44,6 @@ async fn a_host_knows_the_members_of_the_groups_that_run_and_forgets_them_with_t
     assert_eq!(knows_the_other(&host), (false, false));
     let _running = host.start_group(GroupId(1), Count(0)).await.unwrap();
     assert_eq!(knows_the_other(&host), (true, true));
-    host.shutdown().await;
-}
-
-/// Otherwise a node that was since removed from all groups would be accepted for ever.
-#[tokio::test]
-async fn configured_members_do_not_stay_when_group_0_fails_to_start_beside_another() {
-    let disk = SimDisk::new(1);
-    let host = start(Arc::new(disk.for_this_life()), 2).await;
-    disk.put("group-0.IDENTITY", vec![7; 8192]);
-    let still_busy = host.disk.group(GroupId(0)).unwrap();
-    let other = async {
-        let other = host.start_group(GroupId(1), Count(0)).await;
-        drop(still_busy);
-        other.is_ok()
-    };
-    let (first, other) = tokio::join!(host.start_group(GroupId(0), Count(0)), other);
-    assert!(first.is_err() && other);
-    host.stop_group(GroupId(1)).await;
-    assert_eq!(knows_the_other(&host), (false, false));
     host.shutdown().await;
 }
 

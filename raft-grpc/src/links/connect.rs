@@ -5,11 +5,14 @@ use std::io;
 use std::time::Duration;
 
 use raft_core::NodeId;
-use tonic::Status;
+use tokio::sync::mpsc;
+use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::{Channel, Endpoint};
+use tonic::{Status, Streaming};
 
-use crate::links::handshake::{Identity, Refusal, Refused, random, refusal_in};
+use crate::links::handshake::{Identity, Peer, Refusal, Refused, random, refusal_in};
 use crate::links::transport::Connector;
+use crate::links::wire;
 use crate::links::wire::raft_client::RaftClient;
 
 /// The largest message that either side decodes. A frame is full when it has reached
@@ -105,17 +108,41 @@ pub(crate) async fn connect(
     peer: NodeId,
     failures: usize,
 ) -> Result<RaftClient<Channel>, LinkError> {
-    connect_with(identity, peer, failures, KEEPALIVE_TIMEOUT).await
+    let address = identity.book.address(peer, failures).ok_or(LinkError::NoAddress)?;
+    connect_to(identity, peer, &address, KEEPALIVE_TIMEOUT).await
 }
 
-/// [`connect`] with another keepalive timeout.
-pub(crate) async fn connect_with(
+/// The request sender and the reply stream of a connection for Raft messages.
+pub(crate) type PeerStream = (mpsc::Sender<wire::PeerRequest>, Streaming<wire::PeerReply>);
+
+/// Opens a stream for Raft messages to this address, and waits until both sides have accepted it.
+pub(crate) async fn open_peer_stream(
     identity: &Identity,
     peer: NodeId,
-    failures: usize,
+    address: &str,
+    keepalive_timeout: Duration,
+) -> Result<(PeerStream, Peer), LinkError> {
+    let mut client = connect_to(identity, peer, address, keepalive_timeout).await?;
+    let (requests, outgoing) = mpsc::channel(1);
+    let content = Some(wire::peer_request::Content::Hello(identity.hello(peer)));
+    // The queue is empty, so this does not wait.
+    let _ = requests.send(wire::PeerRequest { content }).await;
+    in_time(async {
+        let mut replies = client.peer(ReceiverStream::new(outgoing)).await?.into_inner();
+        let reply = replies.message().await?.and_then(|reply| reply.content);
+        let welcome = reply.map(|wire::peer_reply::Content::Welcome(welcome)| welcome);
+        let peer = identity.check_welcome(welcome, peer).map_err(LinkError::Refused)?;
+        Ok(((requests, replies), peer))
+    })
+    .await
+}
+
+async fn connect_to(
+    identity: &Identity,
+    peer: NodeId,
+    address: &str,
     keepalive_timeout: Duration,
 ) -> Result<RaftClient<Channel>, LinkError> {
-    let address = identity.book.address(peer, failures).ok_or(LinkError::NoAddress)?;
     let connector = Connector::new(&identity.security, peer, CONNECT_TIMEOUT);
     let endpoint = Endpoint::from_shared(format!("http://{address}"))?
         .connect_timeout(CONNECT_TIMEOUT)

@@ -26,7 +26,7 @@ use crate::groups::fair_queue::{OfGroup, Receiver, Sender, fair_queue};
 use crate::inbox::pending::{Failure, Proposal, Waiter};
 use crate::links::connect::{Backoff, FRAME_BYTES_TARGET, LinkError, connect, in_time};
 use crate::links::convert::answer_from_wire;
-use crate::links::handshake::{Identity, Refusal};
+use crate::links::handshake::{Identity, Peer, Refusal};
 use crate::links::wire;
 use crate::links::wire::forward_reply::Content as Reply;
 use crate::links::wire::forward_request::Content as Request;
@@ -166,6 +166,7 @@ struct Forwarder {
 struct Stream {
     requests: mpsc::Sender<wire::ForwardRequest>,
     replies: Streaming<wire::ForwardReply>,
+    peer: Peer,
 }
 
 impl Forwarder {
@@ -210,8 +211,7 @@ impl Forwarder {
                 Some(Reply::Answers(_)) | None => None,
             };
             let checked = self.identity.check_welcome(welcome, self.peer);
-            checked.map_err(LinkError::Refused)?;
-            Ok(Stream { requests, replies })
+            Ok(Stream { requests, replies, peer: checked.map_err(LinkError::Refused)? })
         })
         .await
     }
@@ -224,7 +224,9 @@ impl Forwarder {
         stream: Stream,
         under_way: &mut UnderWay,
     ) -> Result<Infallible, LinkError> {
-        let Stream { requests, mut replies } = stream;
+        let Stream { requests, mut replies, peer } = stream;
+        let identity = Arc::clone(&self.identity);
+        let mut refused = std::pin::pin!(identity.until_refused(peer));
         self.backoff.reset();
         tracing::debug!(target: "raft_grpc::forward", node = %self.identity.id, "forwarding to {}", self.peer);
         loop {
@@ -242,6 +244,7 @@ impl Forwarder {
                 reply = replies.message() => {
                     answer(reply?.ok_or(LinkError::Closed)?, under_way)?;
                 }
+                why = &mut refused => return Err(LinkError::Refused(why)),
                 next = next => {
                     let (room, next) = next?;
                     let proposals = self.fill_frame(next, under_way);

@@ -1,12 +1,15 @@
 //! The handshake on every stream: both nodes check each other's identity. A stranger is refused
 //! before anything that it sends can change any state.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::hash::{BuildHasher as _, RandomState};
-use std::sync::atomic::AtomicBool;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::time::Duration;
 
-use raft_core::{Admission, DirectoryId, Greeting, NodeId};
+use raft_core::{
+    Admission, DirectoryId, Greeting, GroupId, GroupMembers, NodeId, NotAdmitted, Origin,
+};
+use tokio::sync::watch;
 
 use crate::links::address_book::AddressBook;
 use crate::links::convert::{incarnation, incarnation_to_wire, node};
@@ -18,7 +21,7 @@ mod refusal;
 mod visitors;
 
 pub(crate) use refusal::{Refusal, Refused, refusal_in};
-pub(crate) use visitors::{Visit, Visitors};
+pub(crate) use visitors::{Process, Visit, Visitors};
 
 /// The newest version of `proto/raft.proto` that this program supports.
 const PROTOCOL_VERSION: u32 = 1;
@@ -32,6 +35,10 @@ const _: () = assert!(
     "with two versions the one of a conversation must reach whoever encodes in it"
 );
 
+/// How long a removed node keeps its streams. A leader that was removed asks another node to take
+/// over, and that message may arrive after the removal is committed here.
+const FAREWELL: Duration = Duration::from_secs(1);
+
 /// The identity of this node, and what it knows about the other nodes.
 #[derive(Debug)]
 pub(crate) struct Identity {
@@ -44,24 +51,32 @@ pub(crate) struct Identity {
     /// How this node and the others authenticate each other.
     pub(crate) security: Security,
     /// The processes that are connected.
-    pub(crate) visitors: Arc<Visitors>,
+    visitors: Arc<Visitors>,
     /// The members in the logs of this node, which decide who is accepted.
     admission: Mutex<Admission>,
-    /// The nodes that have said that they found the cluster.
-    founders: Mutex<BTreeSet<NodeId>>,
-    /// The members that came back with another data directory.
-    wiped: Mutex<BTreeSet<NodeId>>,
-    /// Whether the directory was created to join a cluster: see [`raft_core::Config::joined`].
-    pub(crate) joined: AtomicBool,
+    /// Wakes the open streams when that decision may have changed.
+    changes: watch::Sender<()>,
+    /// The groups that were to bootstrap, each with the node that adds it to a cluster instead.
+    added_by: Mutex<BTreeMap<GroupId, NodeId>>,
+    /// The first caller whose log has another directory under this node's number.
+    pub(crate) displaced_by: OnceLock<NodeId>,
 }
 
-/// A node whose connection was accepted.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Caller {
-    pub(crate) id: NodeId,
-    pub(crate) incarnation: u128,
-    /// The random number of the node's process; 0 if unknown, as with older programs.
-    pub(crate) life: u64,
+/// The node at the other end of an accepted stream.
+#[derive(Clone, Debug)]
+pub(crate) struct Peer {
+    pub(crate) process: Process,
+    pub(crate) greeting: Greeting,
+    changes: watch::Receiver<()>,
+}
+
+impl Peer {
+    /// The origin of its messages to this group.
+    pub(crate) fn origin(&self, group: GroupId) -> Origin {
+        let groups = &self.greeting.groups;
+        let told = groups.binary_search_by_key(&group, |it| it.group).ok();
+        Origin::new(self.process.directory, told.and_then(|at| groups[at].cluster))
+    }
 }
 
 impl Identity {
@@ -81,10 +96,10 @@ impl Identity {
             book,
             security,
             visitors: Arc::default(),
-            admission: Mutex::new(Admission::new(id)),
-            founders: Mutex::default(),
-            wiped: Mutex::default(),
-            joined: AtomicBool::new(false),
+            admission: Mutex::new(Admission::with_directory(id, DirectoryId::new(incarnation))),
+            changes: watch::Sender::new(()),
+            added_by: Mutex::default(),
+            displaced_by: OnceLock::new(),
         }
     }
 
@@ -158,7 +173,7 @@ impl Identity {
 
     /// Accepts or refuses a caller by its `Hello`. [`check_certificate`](Self::check_certificate)
     /// checks that the caller is the node that it claims to be.
-    pub(crate) fn check_hello(&self, hello: &wire::Hello) -> Result<Caller, Refusal> {
+    pub(crate) fn check_hello(&self, hello: &wire::Hello) -> Result<Visit, Refusal> {
         Self::check_version(hello)?;
         if hello.cluster != self.cluster {
             return Err(Refusal::Cluster {
@@ -179,34 +194,78 @@ impl Identity {
             is_empty: hello.is_empty,
         };
         let groups = std::iter::once(first).chain(hello.groups.iter().cloned());
-        let incarnation = incarnation(&hello.incarnation)?;
-        let caller = Caller { id, incarnation, life: hello.life };
-        let greeting = Self::greeting(caller, groups)?;
-        let admitted = self.admission().admit(&greeting, self.last_met(id));
-        let admitted = admitted.map_err(|why| Refusal::of(id, why));
-        if matches!(admitted, Err(Refusal::Wiped(_))) {
-            self.wiped().insert(id);
-        } else {
-            self.wiped().remove(&id);
+        let peer = self.peer(id, &hello.incarnation, hello.life, groups)?;
+        if (id, hello.life) == (self.id, self.life) {
+            return Err(Refusal::Itself);
         }
-        admitted?;
-        if self.must_wait_for(caller) {
+        self.judge(&peer, Admission::admit).inspect_err(|why| {
+            if matches!(why, Refusal::Displaced(_)) {
+                let _ = self.displaced_by.set(id); // The first one stays.
+            }
+        })?;
+        // The log of an older program cannot record this node's directory, which it needs to vote.
+        if hello.life == 0 && self.is_unrecorded_newcomer() {
             return Err(Refusal::Older(id));
         }
-        if greeting.groups.iter().any(|group| group.is_empty) {
-            self.founders().insert(id);
+        let (visit, replaces) = Visitors::enter(&self.visitors, peer)?;
+        self.learn_from(&visit.peer, hello.members.clone());
+        if replaces {
+            self.changes.send_replace(());
         }
-        Ok(caller)
+        Ok(visit)
+    }
+
+    fn is_unrecorded_newcomer(&self) -> bool {
+        let admission = self.admission();
+        admission.has_joined() && !admission.is_named()
     }
 
     /// Converts what the other node said about itself.
-    fn greeting(
-        other: Caller,
+    fn peer(
+        &self,
+        id: NodeId,
+        directory: &bytes::Bytes,
+        life: u64,
         groups: impl Iterator<Item = wire::GroupMembers>,
-    ) -> Result<Greeting, Refusal> {
+    ) -> Result<Peer, Refusal> {
+        let directory = DirectoryId::new(incarnation(directory)?);
         let groups = groups.filter(|members| members.membership.is_some()).map(TryInto::try_into);
-        let (from, directory) = (other.id, DirectoryId::new(other.incarnation));
-        Ok(Greeting { from, directory, groups: groups.collect::<Result<_, _>>()? })
+        let mut groups: Vec<GroupMembers> = groups.collect::<Result<_, _>>()?;
+        groups.sort_by_key(|it| it.group);
+        let named = groups.iter().filter(|it| it.membership.directory(id) == directory);
+        let member_since = named.map(|it| it.index).max().unwrap_or_default();
+        let process = Process { id, directory, life, member_since };
+        let greeting = Greeting { from: id, directory, groups };
+        Ok(Peer { process, greeting, changes: self.changes.subscribe() })
+    }
+
+    /// Checks a peer against the logs by this rule, and against the connected processes.
+    fn judge(
+        &self,
+        Peer { process, greeting, .. }: &Peer,
+        rule: fn(&Admission, &Greeting, Option<DirectoryId>) -> Result<(), NotAdmitted>,
+    ) -> Result<(), Refusal> {
+        let admission = self.admission();
+        if admission.groups().next().is_none() {
+            return Err(Refusal::NoGroup);
+        }
+        rule(&admission, greeting, self.last_met(process.id)).map_err(|why| {
+            Refusal::of(process.id, self.id, why, !admission.may_be(process.id, process.directory))
+        })?;
+        self.visitors.check(process)
+    }
+
+    /// Returns when a change of members has ended the admission of a peer, with the reason.
+    pub(crate) async fn until_refused(&self, mut peer: Peer) -> Refusal {
+        loop {
+            let _ = peer.changes.changed().await; // The sender is in `self`.
+            if matches!(self.judge(&peer, Admission::admit), Err(Refusal::Stranger(_))) {
+                let _ = tokio::time::timeout(FAREWELL, peer.changes.changed()).await;
+            }
+            if let Err(why) = self.judge(&peer, Admission::admit) {
+                return why;
+            }
+        }
     }
 
     /// The data directory that a node had when it was last accepted.
@@ -214,10 +273,31 @@ impl Identity {
         self.book.get(id).and_then(|contact| contact.directory)
     }
 
-    /// Records the addresses and the data directory of an accepted node.
-    pub(crate) fn learn_from(&self, other: Caller, members: Vec<wire::Member>) {
-        self.book.merge_greeting(other.id, members);
-        self.book.note_directory(other.id, DirectoryId::new(other.incarnation));
+    /// Records the addresses and the data directory of an accepted node, and the groups in which
+    /// it has this node, an empty founder, as a learner.
+    fn learn_from(&self, Peer { greeting, .. }: &Peer, members: Vec<wire::Member>) {
+        self.book.merge_greeting(greeting.from, members);
+        let mut admission = self.admission();
+        if admission.is_member(greeting.from) {
+            self.book.note_directory(greeting.from, greeting.directory);
+        }
+        let adds = |it: &&GroupMembers| {
+            it.membership.contains(self.id) && !it.membership.is_voter(self.id)
+        };
+        for GroupMembers { group, .. } in greeting.groups.iter().filter(adds) {
+            if admission.is_founder_of(*group) {
+                admission.mark_joined(*group);
+                self.added_by
+                    .lock()
+                    .unwrap_or_else(PoisonError::into_inner)
+                    .insert(*group, greeting.from);
+            }
+        }
+    }
+
+    /// Takes the node that has added this group to a cluster since the last call.
+    pub(crate) fn added_by(&self, group: GroupId) -> Option<NodeId> {
+        self.added_by.lock().unwrap_or_else(PoisonError::into_inner).remove(&group)
     }
 
     /// Checks that the node that answered is the one that this node called.
@@ -225,7 +305,7 @@ impl Identity {
         &self,
         welcome: Option<wire::Welcome>,
         meant: NodeId,
-    ) -> Result<(), Refusal> {
+    ) -> Result<Peer, Refusal> {
         let welcome = welcome.ok_or(Refusal::NoGreeting)?;
         let version = welcome.protocol_version.max(1);
         common_version(version, version)?;
@@ -233,14 +313,11 @@ impl Identity {
         if this != meant {
             return Err(Refusal::Target { meant, this });
         }
-        let incarnation = incarnation(&welcome.incarnation)?;
-        let callee = Caller { id: this, incarnation, life: welcome.life };
-        let greeting = Self::greeting(callee, welcome.groups.into_iter())?;
-        let admitted = self.admission().admit_called(&greeting, self.last_met(this));
-        admitted.map_err(|why| Refusal::of(this, why))?;
-        self.visitors.check(callee)?;
-        self.learn_from(callee, welcome.members);
-        Ok(())
+        let peer =
+            self.peer(this, &welcome.incarnation, welcome.life, welcome.groups.into_iter())?;
+        self.judge(&peer, Admission::admit_called)?;
+        self.learn_from(&peer, welcome.members);
+        Ok(peer)
     }
 }
 
@@ -258,8 +335,7 @@ fn common_version(oldest: u32, newest: u32) -> Result<u32, Refusal> {
 /// Creates a node without a directory, whose log has these voters as of this index.
 #[cfg(any(test, fuzzing))]
 pub(crate) fn identity_of(cluster: &str, this: u64, voters: &[u64], index: u64) -> Identity {
-    use raft_core::{Contact, GroupId, LogIndex};
-    use std::collections::BTreeMap;
+    use raft_core::{Contact, LogIndex};
     let id = |number| NodeId::new(number).expect("ids begin at 1");
     let nowhere = std::path::Path::new("there-is-no-such-directory");
     let own = Contact { address: format!("own:{this}"), ..Contact::default() };
@@ -269,7 +345,7 @@ pub(crate) fn identity_of(cluster: &str, this: u64, voters: &[u64], index: u64) 
     let incarnation = u128::from(this) << 90;
     let (cluster, security) = (cluster.into(), Security::Plaintext);
     let identity = Identity::new(cluster, id(this), incarnation, book, security);
-    identity.enter_group(GroupId(0), members, index == 0);
+    identity.update(|admission| admission.enter(GroupId(0), members, index == 0));
     identity
 }
 

@@ -4,7 +4,7 @@ use std::net::{SocketAddr, TcpListener};
 use std::sync::Arc;
 use std::time::Duration;
 
-use raft_core::{GroupId, Membership};
+use raft_core::GroupId;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
@@ -60,17 +60,13 @@ pub(crate) fn listen(
 }
 
 impl Network {
-    /// Starts the tasks that connect to the other nodes.
-    pub(crate) fn new(
-        identity: &Arc<Identity>,
-        members: &Membership,
-        local_addr: SocketAddr,
-    ) -> Arc<Self> {
+    /// Creates the network of a node on which no group runs yet.
+    pub(crate) fn new(identity: &Arc<Identity>, local_addr: SocketAddr) -> Arc<Self> {
         let (tasks, stop) = (TaskTracker::new(), CancellationToken::new());
         let groups = Arc::default();
         Arc::new(Self {
             identity: Arc::clone(identity),
-            links: Links::start(identity, members, &groups, &tasks, &stop),
+            links: Links::start(identity, &groups, &tasks, &stop),
             forwarders: Arc::new(Forwarders::new(identity, &tasks, &stop)),
             groups,
             local_addr,
@@ -120,7 +116,7 @@ impl Network {
 
     /// Removes the members of a group that does not run here.
     pub(crate) fn leave_group(&self, group: GroupId) {
-        self.identity.leave_group(group);
+        self.identity.update(|admission| admission.leave(group));
         self.links.leave_group(group);
     }
 

@@ -6,6 +6,7 @@
 //! Log entries and snapshot chunks have their own queues and connections ([`Lane`]), so that
 //! heartbeats and votes never wait for them.
 
+mod answer;
 mod bulk;
 mod lane;
 mod linger;
@@ -17,28 +18,26 @@ use std::time::Duration;
 
 use metrics::Counter;
 use raft_core::{Envelope, GroupId, Membership, Message, NodeId};
-use tokio::sync::{Notify, mpsc, watch};
+use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
-use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::TaskTracker;
 use tonic::Streaming;
 
 use crate::clock::wall_clock;
 use crate::cluster_time::ClusterTime;
-use crate::error::Fatal;
 use crate::groups::dispatch::Groups;
 use crate::groups::fair_queue::{OfGroup, Receiver, Sender, fair_queue};
 use crate::links::connect::{
-    Backoff, FRAME_BYTES_TARGET, KEEPALIVE_TIMEOUT, LinkError, LinkReport, PeerExit, connect_with,
-    in_time,
+    Backoff, FRAME_BYTES_TARGET, KEEPALIVE_TIMEOUT, LinkError, LinkReport, PeerExit, PeerStream,
+    open_peer_stream,
 };
-use crate::links::handshake::{Identity, Refusal, Refused};
+use crate::links::handshake::{Identity, Peer, Refusal, Refused};
 use crate::links::wire;
-use crate::links::wire::peer_reply::Content as Reply;
 use crate::links::wire::peer_request::Content as Request;
 use crate::queue::Weigh;
 use crate::telemetry::meters::dropped_messages;
+pub(crate) use answer::Answer;
 use lane::{Heartbeats, Lane};
 
 /// The limits of one group's queue for one peer: twice what raft-core sends to a peer without an
@@ -117,6 +116,7 @@ struct LinkState {
     heard: AtomicBool,
     /// The reason why the peer refuses this node, as the peer words it.
     refusal: Mutex<Option<Refused>>,
+    answer: Mutex<Answer>,
     /// Ends the pause before the next attempt, because that is now likely to succeed.
     wake: Notify,
 }
@@ -129,12 +129,17 @@ impl LinkState {
             dropped_meter: dropped_messages(peer),
             heard: AtomicBool::new(false),
             refusal: Mutex::default(),
+            answer: Mutex::default(),
             wake: Notify::new(),
         }
     }
 
     fn refusal(&self) -> MutexGuard<'_, Option<Refused>> {
         self.refusal.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn answer(&self) -> MutexGuard<'_, Answer> {
+        self.answer.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn drop_one(&self) {
@@ -144,10 +149,9 @@ impl LinkState {
 }
 
 impl Links {
-    /// Creates the links to these members. Their tasks run in `tasks`, and end with `stop`.
+    /// Creates the links, to no node yet. Their tasks run in `tasks`, and end with `stop`.
     pub(crate) fn start(
         identity: &Arc<Identity>,
-        membership: &Membership,
         groups: &Arc<Groups>,
         tasks: &TaskTracker,
         stop: &CancellationToken,
@@ -158,7 +162,7 @@ impl Links {
             let (time, node, stop) = comparing;
             stop.run_until_cancelled(time.compare(node)).await;
         });
-        let links = Self {
+        Arc::new(Self {
             time,
             identity: Arc::clone(identity),
             groups: Arc::clone(groups),
@@ -166,9 +170,7 @@ impl Links {
             stop: stop.clone(),
             links: RwLock::default(),
             members: Mutex::default(),
-        };
-        links.follow(GroupId(0), membership);
-        Arc::new(links)
+        })
     }
 
     fn links(&self) -> RwLockReadGuard<'_, BTreeMap<NodeId, Link>> {
@@ -244,15 +246,6 @@ impl Links {
         Link { heartbeats, urgent, entries, pieces, state, former_since: None, _stop }
     }
 
-    /// Replaces the links to nodes that left the cluster and were added again: their data
-    /// directories may be new, so they need a new handshake.
-    pub(crate) fn renew(&self, back: &BTreeSet<NodeId>) {
-        let mut links = self.links_mut();
-        for (&id, link) in links.iter_mut().filter(|(id, _)| back.contains(id)) {
-            *link = Link { former_since: link.former_since, ..self.link(id) };
-        }
-    }
-
     /// Queues a message, or drops it. Never waits.
     pub(crate) fn send(&self, envelope: Envelope) {
         let links = self.links();
@@ -297,22 +290,16 @@ impl Links {
         self.links().iter().find_map(|(&id, link)| Some((id, link.state.refusal().clone()?.why)))
     }
 
-    /// The reason why this node must not found a cluster, if another node has one.
-    pub(crate) fn forbids_founding(&self) -> Option<Fatal> {
-        // Older programs send only the text of a refusal.
-        let lost = Refusal::Wiped(self.identity.id).to_string();
-        self.links().iter().find_map(|(&by, link)| match link.state.refusal().clone()? {
-            Refused { why, .. } if why == lost => Some(Fatal::LostDirectory { by }),
-            Refused { why, ends_founder: true } => Some(Fatal::NoFounder { by, why }),
-            Refused { .. } => None,
-        })
+    /// The last answer of each peer.
+    pub(crate) fn answers(&self) -> Vec<(NodeId, Answer)> {
+        self.links().iter().map(|(&id, link)| (id, link.state.answer().clone())).collect()
     }
 
     /// Whether the reachable nodes do not know this node as a member, or no longer.
     pub(crate) fn is_called_a_stranger(&self) -> bool {
-        let words = Refusal::Stranger(self.identity.id).to_string();
-        let links = self.links();
-        let calls = |link: &Link| link.state.refusal().as_ref().is_some_and(|it| it.why == words);
+        let (links, own) = (self.links(), self.identity.id);
+        let excludes = |it: &Refused| it.is(&Refusal::Stranger(own)) || it.is(&Refusal::Wiped(own));
+        let calls = |link: &Link| link.state.refusal().as_ref().is_some_and(excludes);
         links.values().any(calls) && !links.values().any(|link| *link.state.connected.borrow())
     }
 
@@ -358,9 +345,6 @@ impl OfGroup for Envelope {
     }
 }
 
-/// The request sender and the reply stream of a connection.
-type Stream = (mpsc::Sender<wire::PeerRequest>, Streaming<wire::PeerReply>);
-
 /// The task of one connection.
 struct LinkTask {
     identity: Arc<Identity>,
@@ -384,6 +368,7 @@ impl LinkTask {
                 }
                 self.discard_queue();
                 *self.state.refusal() = why.refusal();
+                self.state.answer().note_failure(&why);
                 self.report.lost(&why);
                 let pause = tokio::time::sleep(self.backoff.next_pause());
                 tokio::select! {
@@ -399,7 +384,10 @@ impl LinkTask {
     /// Runs one connection, from the handshake to its end.
     async fn connect_and_send(&mut self) -> Result<std::convert::Infallible, LinkError> {
         let mut news = self.identity.book.watch();
-        let (requests, mut replies) = self.connect(KEEPALIVE_TIMEOUT).await?;
+        let ((requests, mut replies), peer) = self.connect(KEEPALIVE_TIMEOUT).await?;
+        *self.state.answer() = Answer::Welcome(peer.greeting.clone());
+        let identity = Arc::clone(&self.identity);
+        let mut refused = std::pin::pin!(identity.until_refused(peer));
         self.backoff.reset();
         self.report.connected();
         *self.state.refusal() = None;
@@ -411,6 +399,7 @@ impl LinkTask {
                 let first = tokio::select! {
                     first = self.queue.recv() => Some(first.ok_or(LinkError::Closed)?),
                     _ = news.changed() => None,
+                    why = &mut refused => return Err(LinkError::Refused(why)),
                 };
                 Ok::<_, LinkError>((room, first))
             };
@@ -431,36 +420,14 @@ impl LinkTask {
     }
 
     /// Opens a connection and waits until the peer has accepted this node.
-    async fn connect(&mut self, keepalive_timeout: Duration) -> Result<Stream, LinkError> {
-        let known = self.identity.book.address(self.peer, 0).unwrap_or_default();
-        let failures = self.backoff.failures();
-        let address = self.identity.book.address(self.peer, failures);
-        self.report.address = address.ok_or(LinkError::NoAddress)?;
-        let connected = connect_with(&self.identity, self.peer, failures, keepalive_timeout);
-        let mut client = connected.await?;
-        let (requests, outgoing) = mpsc::channel(1);
-        let hello = Request::Hello(self.identity.hello(self.peer));
-        // The queue is empty, so this does not wait.
-        let _ = requests.send(request(hello)).await;
-        let replies = in_time(async {
-            let replies = client.peer(ReceiverStream::new(outgoing)).await?;
-            let mut replies = replies.into_inner();
-            self.receive_welcome(&mut replies).await?;
-            Ok(replies)
-        })
-        .await?;
-        self.identity.book.found(self.peer, &known, &self.report.address);
-        Ok((requests, replies))
-    }
-
-    async fn receive_welcome(
-        &self,
-        replies: &mut Streaming<wire::PeerReply>,
-    ) -> Result<(), LinkError> {
-        let reply = replies.message().await?.and_then(|reply| reply.content);
-        let welcome = reply.map(|Reply::Welcome(welcome)| welcome);
-        let checked = self.identity.check_welcome(welcome, self.peer);
-        checked.map_err(LinkError::Refused)
+    async fn connect(&mut self, keepalive: Duration) -> Result<(PeerStream, Peer), LinkError> {
+        let Self { identity, peer, report, .. } = self;
+        let known = identity.book.address(*peer, 0).unwrap_or_default();
+        let address = identity.book.address(*peer, self.backoff.failures());
+        report.address = address.ok_or(LinkError::NoAddress)?;
+        let opened = open_peer_stream(identity, *peer, &report.address, keepalive).await?;
+        identity.book.found(*peer, &known, &report.address);
+        Ok(opened)
     }
 
     /// The applied indexes of this node's state machines, for the groups of these messages.

@@ -18,8 +18,9 @@ use crate::inbox::pending::{Answer, Forwarded, Proposal, Waiter};
 use crate::links::connect::{FRAME_BYTES_TARGET, GREETING_TIMEOUT};
 use crate::links::convert::{answer_to_wire, order_from_wire, order_outcome_to_wire};
 use crate::links::forward::{FRAME_PROPOSALS_MAX, UNDER_WAY_MAX};
-use crate::links::handshake::{Identity, Refusal, Visit, Visitors};
+use crate::links::handshake::{Identity, Peer, Refusal, Visit};
 use crate::links::peer::Links;
+use crate::links::probe::carry_out_checked;
 use crate::links::throttle::{Repeats, Throttle};
 use crate::links::transport::Remote;
 use crate::links::wire;
@@ -63,12 +64,12 @@ impl Raft for Service {
             Some(Content::Frame(_) | Content::Addresses(_)) | None => None,
         };
         let visit = self.admit(remote.as_ref(), hello)?;
-        self.links.time.look_again(visit.caller());
+        self.links.time.look_again(visit.peer.process.id);
         let (replies, stream) = mpsc::channel(REPLIES_MAX);
         let welcome = wire::peer_reply::Content::Welcome(self.identity.welcome());
         let content = Some(welcome);
         let _ = replies.send(Ok(wire::PeerReply { content })).await; // The queue has room.
-        let expelled = visit.expelled();
+        let (identity, peer) = (Arc::clone(&self.identity), visit.peer.clone());
         let messages = Messages {
             requests,
             groups: Arc::clone(&self.groups),
@@ -78,8 +79,8 @@ impl Raft for Service {
         };
         let (stop, throttle) = (self.stop.clone(), Arc::clone(&self.throttle));
         self.tasks.spawn(async move {
-            let taking_in = expelled.run_until_cancelled(messages.take_in());
-            let ended = stop.run_until_cancelled(taking_in).await.flatten();
+            let ended =
+                stop.run_until_cancelled(while_admitted(&identity, peer, messages.take_in())).await;
             if let Some(Err(status)) = ended {
                 complain(&throttle, remote.as_ref(), &status);
                 let _ = replies.send(Err(status)).await; // The caller may be gone.
@@ -106,7 +107,7 @@ impl Raft for Service {
         let (replies, stream) = mpsc::channel(REPLIES_MAX);
         let welcome = wire::forward_reply::Content::Welcome(self.identity.welcome());
         let _ = replies.send(Ok(forward_reply(welcome))).await; // The queue has room.
-        let expelled = visit.expelled();
+        let (identity, peer) = (Arc::clone(&self.identity), visit.peer.clone());
         let forwarding = Forwarding {
             requests,
             replies: replies.clone(),
@@ -115,8 +116,8 @@ impl Raft for Service {
         };
         let (stop, throttle) = (self.stop.clone(), Arc::clone(&self.throttle));
         self.tasks.spawn(async move {
-            let serving = expelled.run_until_cancelled(forwarding.serve());
-            let ended = stop.run_until_cancelled(serving).await.flatten();
+            let ended =
+                stop.run_until_cancelled(while_admitted(&identity, peer, forwarding.serve())).await;
             if let Some(Err(status)) = ended {
                 complain(&throttle, remote.as_ref(), &status);
                 let _ = replies.send(Err(status)).await; // The caller may be gone.
@@ -135,11 +136,20 @@ impl Raft for Service {
         let wanted = order_from_wire(order)
             .map_err(|why| Status::invalid_argument(format!("malformed order: {why}")))?;
         tracing::info!(target: "raft_grpc::service", node = %self.identity.id, "{} forwards an \
-            operation: {wanted}", visit.caller());
+            operation: {wanted}", visit.peer.process.id);
         let timeout = Duration::from_millis(timeout_ms).min(ORDER_TIMEOUT_MAX);
         // Ends when the driver ends, at the latest.
         let end = match self.groups.endpoint(GroupId(group)) {
-            Some(endpoint) => endpoint.orders.carry_out(&wanted, Instant::now() + timeout).await,
+            Some(endpoint) => {
+                carry_out_checked(
+                    &self.identity,
+                    &endpoint.orders,
+                    GroupId(group),
+                    &wanted,
+                    Instant::now() + timeout,
+                )
+                .await
+            }
             None => Err(OrderError::NotLeader { leader: None }),
         };
         let (welcome, outcome) = (self.identity.welcome(), order_outcome_to_wire(end));
@@ -154,14 +164,11 @@ impl Service {
             let names = remote.and_then(|remote| remote.names.as_deref());
             Identity::check_version(&hello)?;
             self.identity.check_certificate(&hello, names)?;
-            let caller = self.identity.check_hello(&hello)?;
-            let visit = Visitors::enter(&self.identity.visitors, caller)?;
-            self.identity.learn_from(caller, hello.members);
-            Ok(visit)
+            self.identity.check_hello(&hello)
         });
         match admitted {
             Ok(visit) => {
-                self.links.wake(visit.caller());
+                self.links.wake(visit.peer.process.id);
                 Ok(visit)
             }
             Err(why) => {
@@ -181,6 +188,19 @@ impl Service {
                 Err(Status::from(&why))
             }
         }
+    }
+}
+
+/// Serves a stream until it ends, or its caller is no longer admitted.
+async fn while_admitted(
+    identity: &Identity,
+    peer: Peer,
+    serve: impl Future<Output = Result<(), Status>>,
+) -> Result<(), Status> {
+    tokio::select! {
+        biased;
+        _ = identity.until_refused(peer) => Ok(()),
+        end = serve => end,
     }
 }
 
@@ -225,13 +245,18 @@ impl Messages {
                     return Err(Status::invalid_argument("expected a frame of messages"));
                 }
             };
-            self.links.heard(self.visit.caller(), frame.clock_ms);
+            self.links.heard(self.visit.peer.process.id, frame.clock_ms);
             for wire::frame::Applied { group, index } in frame.applied {
-                self.groups.tell_applied(GroupId(group), self.visit.caller(), LogIndex(index));
+                self.groups.tell_applied(
+                    GroupId(group),
+                    self.visit.peer.process.id,
+                    LogIndex(index),
+                );
             }
             let envelopes = frame.envelopes.into_iter();
             let envelopes = envelopes.map(|envelope| self.check(envelope));
-            self.groups.deliver(envelopes.collect::<Result<_, _>>()?).await;
+            let origin = |group| self.visit.peer.origin(group);
+            self.groups.deliver(envelopes.collect::<Result<_, _>>()?, origin).await;
         }
         Ok(())
     }
@@ -241,7 +266,7 @@ impl Messages {
     fn check(&self, envelope: wire::Envelope) -> Result<Envelope, Status> {
         let envelope = Envelope::try_from(envelope)
             .map_err(|why| Status::invalid_argument(format!("malformed message: {why}")))?;
-        let caller = self.visit.caller();
+        let caller = self.visit.peer.process.id;
         if envelope.from != caller || envelope.to != self.identity.id {
             let Envelope { from, to, .. } = envelope;
             let why = format!("a message from {from} to {to} on a stream of {caller}");

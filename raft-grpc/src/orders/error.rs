@@ -38,10 +38,10 @@ pub enum OrderError {
     /// without its log now, the leader would rely on its old progress. Try again in a moment.
     #[error("{0} is still being removed; try again in a moment")]
     Leaving(NodeId),
-    /// The node is a member, but its data directory is another one than that of the member.
+    /// The member with this number has another data directory than the node at the given address.
     #[error(
-        "{0} is a member, and came back with another data directory; remove it first, start it to join, \
-         and add it again"
+        "{0} is a member, and the node at that address has another data directory or does not answer; to replace the \
+         member, remove it first, and add it again"
     )]
     LostDirectory(NodeId),
     /// A node that joined can vote only if the log has its directory, which an older program would

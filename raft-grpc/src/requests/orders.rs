@@ -14,6 +14,7 @@ use tonic::{Code, Status};
 use crate::links::connect::connect;
 use crate::links::convert::{order_outcome_from_wire, order_to_wire};
 use crate::links::handshake::Identity;
+use crate::links::probe::carry_out_checked;
 use crate::links::wire;
 use crate::orders::{Done, LeaderOrder, OrderError, Orders};
 use crate::requests::{Nobody, PAUSE_MIN, Requests};
@@ -64,7 +65,7 @@ async fn find_and_ask(
             None => requests.leader_before(deadline).await?,
         };
         let end = if leader == identity.id {
-            orders.carry_out(wanted, deadline).await
+            carry_out_checked(identity, orders, requests.group, wanted, deadline).await
         } else {
             ask(identity, requests.group, leader, wanted, deadline).await
         };
@@ -112,7 +113,7 @@ async fn ask(
         Ok(Ok(reply)) => {
             let wire::OrderReply { welcome, outcome } = reply.into_inner();
             match identity.check_welcome(welcome, leader) {
-                Ok(()) => order_outcome_from_wire(outcome),
+                Ok(_) => order_outcome_from_wire(outcome),
                 Err(_) => Err(OrderError::Unknown),
             }
         }

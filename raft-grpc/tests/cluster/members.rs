@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use crate::harness::logs::lines_with;
 use crate::harness::{Cluster, Counter, PATIENCE, address, id, number_command, wait_for};
 use raft_grpc::{
-    Consistency, Fatal, Lag, LogIndex, NodeConfig, NotApplied, OrderError, RaftHandle, ReadError,
+    Consistency, Joining, Lag, LogIndex, NodeConfig, NotApplied, OrderError, RaftHandle, ReadError,
     RoleKind, TransferRefusal,
 };
 
@@ -233,22 +233,14 @@ fn a_voter_that_lost_its_directory_is_not_let_in_until_it_is_added_anew() {
     let at = leader(&cluster);
     std::fs::remove_dir_all(&cluster.configs[wiped - 1].data_dir).expect("it is there");
     let there = cluster.configs[wiped - 1].listen.to_string();
-    // The node stops at the first refusal, perhaps before it has reached the leader.
-    let refused = wait_for("the leader to refuse it", || {
-        cluster.start(wiped);
-        let node = cluster.take(wiped);
-        let end = cluster.block_on(node.life_end());
-        assert!(matches!(*end, Err(Fatal::LostDirectory { .. })), "it must not campaign: {end:?}");
-        cluster.block_on(at.add_member(id(wiped), &there, PATIENCE)).err()
-    });
-    assert_eq!(refused, OrderError::LostDirectory(id(wiped)));
-    assert!(lines_with(&["refused a peer", "came back with another data directory"]) > 0);
-    let number = id(wiped);
-    cluster.block_on(at.remove_member(number, PATIENCE)).expect("it is removed");
-    std::fs::remove_dir_all(&cluster.configs[wiped - 1].data_dir).expect("it is there");
-    cluster.configs[wiped - 1].join = true;
     cluster.start(wiped);
-    let there = cluster.configs[wiped - 1].listen.to_string();
+    cluster.until_joining(wiped, Joining::Replacement);
+    let number = id(wiped);
+    let refused = Err(OrderError::LostDirectory(number));
+    assert_eq!(cluster.block_on(at.add_member(number, &there, PATIENCE)), refused);
+    assert_eq!(cluster.block_on(at.promote(number, PATIENCE)), refused);
+    assert!(lines_with(&["refused a peer", "came back with another data directory"]) > 0);
+    cluster.block_on(at.remove_member(number, PATIENCE)).expect("it is removed");
     cluster.block_on(at.add_member(number, &there, PATIENCE)).expect("it is added");
     cluster.block_on(at.promote(number, PATIENCE)).expect("it is promoted");
     assert_eq!(cluster.propose(wiped, 1), Ok(2));

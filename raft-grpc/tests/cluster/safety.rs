@@ -46,9 +46,7 @@ fn replace(cluster: &mut Cluster, number: usize) {
     std::fs::remove_dir_all(&cluster.configs[number - 1].data_dir).expect("it is there");
     cluster.configs[number - 1].join = true;
     cluster.start(number);
-    let there = cluster.configs[number - 1].listen.to_string();
-    order(cluster, async |leader| leader.add_member(id(number), &there, PATIENCE).await);
-    order(cluster, async |leader| leader.promote(id(number), PATIENCE).await);
+    add(cluster, number, number);
 }
 
 /// Waits until a node knows the highest commit index of all running nodes.
@@ -75,12 +73,11 @@ fn join(cluster: &mut Cluster, number: usize) -> usize {
     let mut config = cluster.configs[0].clone();
     config.peers.remove(&id(number));
     (config.id, config.listen, config.join) = (id(number), listen, true);
+    config.advertise = None;
     config.data_dir = cluster.dir.path().join(format!("n{place}"));
     cluster.add(config);
     cluster.start(place);
-    let there = listen.to_string();
-    order(cluster, async |leader| leader.add_member(id(number), &there, PATIENCE).await);
-    order(cluster, async |leader| leader.promote(id(number), PATIENCE).await);
+    add(cluster, number, place);
     place
 }
 
@@ -88,4 +85,21 @@ fn join(cluster: &mut Cluster, number: usize) -> usize {
 fn was_refused(caller: &NodeConfig, by: &NodeConfig) -> bool {
     let link = format!("no connection to {} at {}: refused: ", by.id, by.listen);
     logs::lines_with(&[&link, &format!("node={}", caller.id)]) > 0
+}
+
+/// Makes the running node at this place a voter with this number.
+fn add(cluster: &Cluster, number: usize, place: usize) {
+    let there = cluster.configs[place - 1].listen.to_string();
+    order(cluster, async |leader| leader.add_member(id(number), &there, PATIENCE).await);
+    order(cluster, async |leader| leader.promote(id(number), PATIENCE).await);
+}
+
+/// A cluster with the sum 10 that has grown from one node to three.
+fn grown() -> Cluster {
+    let mut cluster = Cluster::started(1);
+    count(&cluster, 1, 10);
+    join(&mut cluster, 2);
+    join(&mut cluster, 3);
+    cluster.agreed_state();
+    cluster
 }

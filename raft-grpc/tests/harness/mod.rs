@@ -13,8 +13,8 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use raft_grpc::{
-    AppliedEntry, Capture, Consistency, Fatal, LogIndex, LogPosition, NodeConfig, NodeId, NodeTask,
-    ProposeError, RaftHandle, RestoreError, RoleKind, StartError, StateMachine, Term,
+    AppliedEntry, Capture, Consistency, Fatal, Joining, LogIndex, LogPosition, NodeConfig, NodeId,
+    NodeTask, ProposeError, RaftHandle, RestoreError, RoleKind, StartError, StateMachine, Term,
 };
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
@@ -279,6 +279,12 @@ impl Cluster {
                 && status.commit.min(status.durable) >= status.membership_index
         };
         wait_for("the cluster's id", || self.running().into_iter().all(is_named).then_some(()));
+    }
+
+    /// Waits until an empty node waits to be added, for this reason.
+    pub fn until_joining(&self, number: usize, why: Joining) {
+        let waits = || (self.handle(number).status().joining == Some(why)).then_some(());
+        wait_for("a node to wait for its addition", waits);
     }
 
     /// A running node that does not lead.

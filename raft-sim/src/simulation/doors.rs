@@ -71,8 +71,12 @@ impl<W: Workload> Simulation<W> {
         };
         let new = || Site { address: format!("{id}:{life}"), ..Site::default() };
         self.places.entry(id).or_insert_with(new);
-        let mut admission = Admission::new(id);
+        let member = &self.cluster.members[&id];
+        let mut admission = Admission::with_directory(id, member.directory);
         admission.enter(GroupId(0), restored.configurations(), restored.is_new());
+        if member.joined {
+            admission.mark_joined(GroupId(0));
+        }
         let configured = self.places.iter().map(|(&id, place)| (id, place.address.clone()));
         let configured = configured.collect();
         let place = &self.places[&id];
@@ -170,6 +174,8 @@ impl<W: Workload> Simulation<W> {
             for (who, by, why) in
                 told.into_iter().filter_map(|(a, b, why)| Some((a, b, why.as_ref()?)))
             {
+                let may_refuse = *why == NotAdmitted::NeverMet || !self.are_voters([who, by]);
+                assert!(may_refuse, "{by} refuses {who}, and both are voters: {why}");
                 self.count(Kind::NotAdmitted);
                 self.note_often(&(11_u8, who, by), || format!("{by} does not let {who} in: {why}"));
             }
@@ -188,6 +194,17 @@ impl<W: Workload> Simulation<W> {
             door.founders.insert(from);
         }
         None
+    }
+
+    /// Whether the committed configuration and all later ones have these very nodes as voters, and
+    /// one of the two nodes has such a configuration, as the winner of an election must.
+    fn are_voters(&self, ids: [NodeId; 2]) -> bool {
+        let votes = |open: &Membership, id| {
+            open.is_voter(id) && open.directory(id) == self.cluster.members[&id].directory
+        };
+        let open = self.open_configurations();
+        ids.iter().all(|&id| open.iter().all(|open| votes(open, id)))
+            && ids.iter().any(|&id| open.contains(&self.cluster.node(id).status().membership))
     }
 
     /// Exchanges the known addresses over a connection, in both directions.

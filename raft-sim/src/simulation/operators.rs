@@ -97,7 +97,6 @@ impl<W: Workload> Simulation<W> {
             });
             self.trouble.recorded.retain(|it| !concerns(it));
             self.heard.retain(|(one, other), _| *one != id && *other != id);
-            self.cluster.checker.forgo_spec(); // It identifies nodes by their numbers.
         }
         self.note(|| format!("{id} joins"));
         let drift = self.drift();

@@ -134,7 +134,7 @@ impl Spec {
         refuse(self.leads(envelope), "it did not lead")?;
         let (server, to) = (&self.servers[&envelope.from], envelope.to);
         refuse(server.may_have_a_vote(to), "to one without a vote")?;
-        let held = server.match_index.get(&to).map_or(LogIndex(0), |(_, index)| *index);
+        let held = server.match_index.get(&to).map_or(LogIndex(0), |(_, _, index)| *index);
         refuse(held >= server.commit_index, "to one that lacks what is committed")
     }
 }

@@ -7,11 +7,11 @@
 //! needs no explanation.
 
 use raft_core::{
-    AppendOutcome, Envelope, Input, LogIndex, LogPosition, Membership, Message, Node, NodeId,
-    Payload, RoleKind, SnapshotId, Status, Term,
+    AppendOutcome, DirectoryId, Envelope, Input, LogIndex, LogPosition, Membership, Message, Node,
+    NodeId, Payload, RoleKind, SnapshotId, Status, Term,
 };
 
-use super::{Explained, STEPS_BETWEEN_AUDITS, Spec, Unexplained, require};
+use super::{Explained, STEPS_BETWEEN_AUDITS, Spec, Unexplained, counted, require};
 use crate::storage::durable::Durable;
 
 /// A node after a step, with its disk as a start would find it after a crash at this moment.
@@ -63,6 +63,11 @@ impl Cause {
 }
 
 impl Spec {
+    /// Records the directory of the node that has this number from now on.
+    pub(crate) fn identify(&mut self, id: NodeId, directory: Option<DirectoryId>, joined: bool) {
+        self.identities.insert(id, (directory, joined));
+    }
+
     /// Records that a node was started from its disk.
     ///
     /// # Panics
@@ -128,12 +133,17 @@ impl Spec {
             self.explain_received(id, cause, view)?;
             self.explain_commit(id, cause, view)?;
         }
+        self.learn_cluster_id(id, view.node.cluster_id())?;
         self.explain_disk(id, view)
     }
 
     /// Notes the votes and acknowledgements in a message of the current term.
     fn note(&mut self, id: NodeId, envelope: &Envelope) {
+        let directory = self.identities.get(&envelope.from).and_then(|(directory, _)| *directory);
         let server = self.server(id);
+        if !counted(&server.configuration().1, envelope.from, directory) {
+            return;
+        }
         match envelope.message {
             Message::RequestVoteReply { ballot, granted: true } if server.asked == Some(ballot) => {
                 if ballot.kind.binds() {
@@ -147,9 +157,9 @@ impl Spec {
                 ..
             } => {
                 // Acknowledgements from an earlier disk do not count any more.
-                let said = (envelope.incarnation, durable);
+                let said = (directory, envelope.incarnation, durable);
                 let known = server.match_index.entry(envelope.from).or_insert(said);
-                *known = (*known).max(said);
+                *known = if known.0 == directory { (*known).max(said) } else { said };
             }
             _ => {}
         }
@@ -318,7 +328,8 @@ impl Spec {
         let same = *at == after.membership_index && *configuration == after.membership;
         require(same, "ChangeMembership", "not the last configuration in the log")?;
         for peer in &after.peers {
-            let known = server.match_index.get(&peer.id).map_or(LogIndex(0), |(_, index)| *index);
+            let known =
+                server.match_index.get(&peer.id).map_or(LogIndex(0), |(_, _, index)| *index);
             let action = "HandleAppendEntriesResponse";
             require(peer.match_index <= known, action, "more than was acknowledged")?;
             require(peer.next_index > peer.match_index, action, "next below match")?;

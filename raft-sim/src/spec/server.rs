@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use raft_core::{
-    Ballot, Entry, HardState, Incarnation, LogIndex, LogPosition, Membership, NodeId, Payload,
-    RoleKind, Term,
+    Ballot, DirectoryId, Entry, HardState, Incarnation, LogIndex, LogPosition, Membership, NodeId,
+    Payload, RoleKind, Term,
 };
 
 use super::log::Log;
@@ -24,7 +24,7 @@ pub(super) struct Server {
     pub(super) votes_granted: BTreeSet<NodeId>,
     pub(super) pre_votes_granted: BTreeSet<NodeId>,
     /// As a leader: how much of its log each other server has acknowledged, and on which disk.
-    pub(super) match_index: BTreeMap<NodeId, (Incarnation, LogIndex)>,
+    pub(super) match_index: BTreeMap<NodeId, (Option<DirectoryId>, Incarnation, LogIndex)>,
     /// Whether it campaigns with the consent of the leader.
     pub(super) consent: bool,
     /// The configurations in its log, that of the base included; the last one is in effect.
@@ -40,6 +40,7 @@ pub(super) struct Server {
     pub(super) announced: BTreeSet<LogPosition>,
     /// The newest term and vote in the messages that it sent: it must remember them.
     pub(super) promised: HardState,
+    pub(super) cluster_id: Option<DirectoryId>,
 }
 
 impl Server {

@@ -117,6 +117,13 @@ impl SnapshotWriter {
         })
     }
 
+    /// Changes the base, for a snapshot whose base depends on the digest of its content so far.
+    pub fn update_base(&mut self, update: impl FnOnce(&mut LogBase, u128)) {
+        if let Some(file) = &self.file {
+            update(&mut self.base, file.digest.digest128());
+        }
+    }
+
     /// Makes the snapshot durable under its name. Report it to the node as
     /// [`Input::SnapshotCut`](raft_core::Input).
     ///

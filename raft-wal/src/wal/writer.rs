@@ -14,6 +14,7 @@ use crate::config::WalConfig;
 use crate::error::{WalError, unless_full};
 use crate::format::batch::batch_bytes;
 use crate::helpers::{Finding, Helpers};
+use crate::identity::Stored;
 use crate::log::{Log, Repair};
 use crate::meters::Meters;
 
@@ -39,6 +40,7 @@ enum Work {
     Writes(Vec<Write>),
     Compact(LogBase),
     Rewrite(Vec<Entry>, OnRewritten),
+    MarkJoined,
     /// Findings of the helpers, or a timer.
     Chores,
     /// The queue is closed and empty.
@@ -91,6 +93,7 @@ impl Writer {
                 Work::Writes(mut batch) => self.write_when_there_is_room(&mut batch),
                 Work::Compact(base) => self.compact(&base),
                 Work::Rewrite(entries, then) => self.rewrite(&entries).map(then),
+                Work::MarkJoined => Stored::mark_joined(self.log.disk()).map_err(WalError::from),
                 Work::Chores => Ok(()),
                 Work::End => return Ok(()),
             };
@@ -140,6 +143,7 @@ impl Writer {
             Some(Job::Write(write)) => Work::Writes(vec![write]),
             Some(Job::Compact(base)) => Work::Compact(base),
             Some(Job::Rewrite(entries, then)) => Work::Rewrite(entries, then),
+            Some(Job::MarkJoined) => Work::MarkJoined,
             None if queue.closed => Work::End,
             None => Work::Chores,
         }

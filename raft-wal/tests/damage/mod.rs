@@ -1,5 +1,6 @@
 //! Whatever is wrong with the files, a start has the same log, reports what it lost, or refuses.
 
+mod blank;
 mod corruption;
 mod faults;
 mod foretell;

@@ -4,13 +4,13 @@ use std::fmt;
 
 use raft_core::{
     Alarm, AppendOutcome, Envelope, GroupId, Incarnation, LogIndex, Membership, Message, NodeId,
-    RoleKind, Round, Term,
+    Origin, RoleKind, Round, Term,
 };
 
 /// An event at one node.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Act {
-    Deliver(Envelope),
+    Deliver(Origin, Envelope),
     Ring(Alarm),
     /// The receipt of the write at this place arrives.
     Written(usize),
@@ -29,7 +29,7 @@ impl Act {
     pub fn told(&self, id: NodeId) -> String {
         let id = id.get();
         match self {
-            Self::Deliver(envelope) => format!("> {envelope}"),
+            Self::Deliver(_, envelope) => format!("> {envelope}"),
             Self::Ring(Alarm::Heartbeat) => format!("heartbeat {id}"),
             Self::Ring(Alarm::Transfer) => format!("timeout {id}  # of the transfer"),
             Self::Ring(Alarm::Disk) => format!("timeout {id}  # of its disk"),

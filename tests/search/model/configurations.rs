@@ -51,7 +51,7 @@ fn cluster(count: u64, slow: &[u64], bounds: Bounds) -> Cluster {
     let nodes = (1..=count).map(|number| Config::new(id(number), number << 32)).collect();
     let first: Vec<u64> = (1..=count.min(3)).collect();
     let slow = (1..=count).map(|number| slow.contains(&number)).collect();
-    Cluster { nodes, members: members(&first), slow, target: None, bounds }
+    Cluster { nodes, members: members(&first), slow, target: None, bounds, tells_origin: true }
 }
 
 /// Node 1 leads term 1. All nodes have its first entry and know that it is committed.
@@ -116,6 +116,33 @@ fn returned(model: &mut Model) -> Vec<u32> {
 
 /// The directory of a node that joins under an old number.
 const NEW: Option<DirectoryId> = DirectoryId::new(9);
+
+/// Node 3 was replaced by the node at place 3, which has then elected node 2 and committed an entry
+/// with it. Node 1 lacks that entry, and has restarted. The old node 3 has heard nothing of all this.
+fn replaced(model: &mut Model) -> Vec<u32> {
+    let directories = |places: [usize; 3]| {
+        places
+            .map(|at| &model.cluster.nodes[at])
+            .map(|it| (it.id, it.directory.expect("it has one")))
+    };
+    let (before, after) = (directories([0, 1, 2]), directories([0, 1, 3]));
+    let row = model.start();
+    let row = model.act(&row, 0, &Act::Ring(Alarm::Election));
+    let row = model.settle(&row, &[3]);
+    let row =
+        model.act(&row, 0, &Act::Change(members(&[1, 2, 3]).named(Some(before[0].1), before)));
+    let mut row = model.settle(&row, &[3]);
+    let learning = members(&[1, 2]).with_learner(id(3)).expect("voters").named(None, after);
+    for target in [members(&[1, 2]), learning, members(&[1, 2, 3])] {
+        row = model.act(&row, 0, &Act::Change(target));
+        row = model.settle(&row, &[2]);
+    }
+    let row = model.act(&row, 0, &Act::Crash(0));
+    let row = model.act(&row, 1, &Act::Ring(Alarm::Election));
+    let row = model.settle(&row, &[0, 2]);
+    assert!(model.site_at(&row, 1).leads(), "the new node 3 votes");
+    row
+}
 
 pub fn e1_elections(size: Size) -> Configuration {
     let bounds = Bounds::new(1, size.pick(3, 4)).with(Cost::Election, 2).with(Cost::Crash, 1);
@@ -291,5 +318,24 @@ pub fn e9_number_again(size: Size) -> Configuration {
         prologue: returned,
         sights: &[Sight::Elected, Sight::QuorumLost],
         states_min: 1_000,
+    }
+}
+
+pub fn e10_replaced_node_returns(size: Size) -> Configuration {
+    let bounds = Bounds::new(3, size.pick(2, 3))
+        .with(Cost::Election, size.pick(1, 2))
+        .with(Cost::Proposal, 1)
+        .with(Cost::Read, 1);
+    let mut cluster = cluster(4, &[], bounds);
+    for (number, config) in (1..).zip(&mut cluster.nodes) {
+        (config.directory, config.read_requests_confirm) = (DirectoryId::new(number), true);
+    }
+    (cluster.nodes[3].id, cluster.nodes[3].joined) = (id(3), true);
+    Configuration {
+        name: "E10 a replaced node returns, and gets the messages for its number",
+        cluster,
+        prologue: replaced,
+        sights: &[Sight::Elected, Sight::ReadServed, Sight::ReadServedToFollower],
+        states_min: 10_000,
     }
 }

@@ -185,7 +185,7 @@ fn note_sights(
     let lost = before.entries(was).filter(|it| it.index > is.base.index);
     let lost = lost.into_iter().any(|it| after.node.entry(it.index) != Some(it));
     let transfer = match act {
-        Act::Deliver(Envelope { message: Message::RequestVoteReply { ballot, .. }, .. }) => {
+        Act::Deliver(_, Envelope { message: Message::RequestVoteReply { ballot, .. }, .. }) => {
             ballot.kind == BallotKind::Transfer
         }
         _ => false,
@@ -227,7 +227,7 @@ fn note_sights(
         }
     }
     let offered =
-        matches!(act, Act::Deliver(it) if matches!(it.message, Message::InstallSnapshot { .. }));
+        matches!(act, Act::Deliver(_, it) if matches!(it.message, Message::InstallSnapshot { .. }));
     let has_it = effects.sends.iter().any(|it| {
         let Message::AppendEntriesReply { outcome, .. } = &it.message else { return false };
         matches!(outcome, AppendOutcome::Accepted { .. })

@@ -159,8 +159,8 @@ impl Ghost {
 }
 
 fn on_disks(members: &Membership, position: LogPosition, sites: &[&Site]) -> bool {
-    let site = |id: NodeId| sites.iter().find(|site| site.id() == id);
-    members.is_quorum(|id| site(id).is_some_and(|site| site.disk.holds(position)))
+    let holds = |site: &Site| site.is_member_of(members) && site.disk.holds(position);
+    members.is_quorum(|id| sites.iter().any(|site| site.id() == id && holds(site)))
 }
 
 /// Checks the invariants between two nodes.
@@ -192,7 +192,9 @@ fn check_log_matching(a: &Site, b: &Site) -> Result<(), String> {
 /// newer term, its log may change, and the old leader's match index no longer counts.
 fn check_match(leader: &Site, peer: &Site) -> Result<(), String> {
     let status = leader.node.status();
-    let Some(progress) = status.peers.iter().find(|it| it.id == peer.id()) else { return Ok(()) };
+    let is_its =
+        |it: &&raft_core::PeerStatus| it.id == peer.id() && peer.is_member_of(&status.membership);
+    let Some(progress) = status.peers.iter().find(is_its) else { return Ok(()) };
     let Some(position) = leader.position_at(progress.match_index) else { return Ok(()) };
     if peer.disk.hard_state.term == status.term && !peer.disk.holds(position) {
         let (a, b) = (leader.id(), peer.id());

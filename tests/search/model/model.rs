@@ -7,7 +7,7 @@ use std::collections::{HashMap, HashSet};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::rc::Rc;
 
-use raft_core::{Config, Envelope, Membership, RoleKind, Term};
+use raft_core::{Config, Envelope, Membership, Origin, RoleKind, Term};
 
 use super::action::{Act, Carried, is_dead};
 use super::bounds::{Bounds, Cost, Spent};
@@ -27,6 +27,8 @@ pub struct Cluster {
     /// The target of a membership change.
     pub target: Option<Membership>,
     pub bounds: Bounds,
+    /// Whether nodes learn from which directory a message comes.
+    pub tells_origin: bool,
 }
 
 /// The effect of an event on a site.
@@ -46,9 +48,17 @@ pub(super) struct Item {
 }
 
 /// A message, and the place of its receiver.
+#[derive(Clone, PartialEq, Eq, Hash)]
 pub(super) struct Mail {
+    origin: Origin,
     envelope: Envelope,
     pub(super) to: usize,
+}
+
+impl Mail {
+    fn delivery(&self) -> Act {
+        Act::Deliver(self.origin, self.envelope.clone())
+    }
 }
 
 /// Often used properties of a site.
@@ -75,7 +85,7 @@ pub struct Model {
     pub(super) sites: Interned<u128, Site>,
     glances: Vec<Glance>,
     pub(super) menus: Vec<Option<Rc<[Item]>>>,
-    pub(super) mails: Interned<Envelope, Mail>,
+    pub(super) mails: Interned<Mail, Mail>,
     ghosts: Interned<Ghost, Ghost>,
     pub(super) outcomes: Vec<Result<Outcome, String>>,
     deliveries: HashMap<(u32, u32), u32, Quick>,
@@ -159,10 +169,11 @@ impl Model {
         &self.sites.values[row[node] as usize]
     }
 
-    fn mail(&mut self, envelope: Envelope) -> u32 {
-        let to = self.cluster.nodes.iter().position(|config| config.id == envelope.to);
-        let to = to.expect("messages go to nodes that there are");
-        self.mails.number(envelope.clone(), || Mail { envelope, to }).0
+    /// A copy of the message for each node with the receiver's number.
+    fn mail(&mut self, origin: Origin, envelope: &Envelope) -> Vec<u32> {
+        let nodes = self.cluster.nodes.iter().enumerate().filter(|(_, it)| it.id == envelope.to);
+        let copies = nodes.map(|(to, _)| Mail { origin, envelope: envelope.clone(), to });
+        copies.map(|mail| self.mails.number(mail.clone(), || mail).0).collect()
     }
 
     pub fn envelope(&self, mail: u32) -> &Envelope {
@@ -176,7 +187,9 @@ impl Model {
         let outcome = match result {
             Ok(Ok((after, mut effects))) => {
                 let sends = std::mem::take(&mut effects.sends);
-                let sends = sends.into_iter().map(|envelope| self.mail(envelope)).collect();
+                let origin = Some(after.node.origin()).filter(|_| self.cluster.tells_origin);
+                let sends =
+                    sends.iter().flat_map(|it| self.mail(origin.unwrap_or_default(), it)).collect();
                 let (site, seen) = (self.site(after), effects.seen);
                 let matters = !Ghost::ignores(&effects);
                 effects.events.clear();
@@ -194,7 +207,7 @@ impl Model {
         if let Some(&outcome) = self.deliveries.get(&(site, mail)) {
             return outcome;
         }
-        let act = Act::Deliver(self.envelope(mail).clone());
+        let act = self.mails.values[mail as usize].delivery();
         let outcome = self.compute(site, &act);
         self.deliveries.insert((site, mail), outcome);
         outcome
@@ -311,7 +324,7 @@ impl Model {
         next[node] = step.site;
         next.extend([spent.0 as u32, (spent.0 >> 32) as u32]);
         let dead = |sites: &[u32], mail: u32| {
-            let Mail { envelope, to } = &self.mails.values[mail as usize];
+            let Mail { envelope, to, .. } = &self.mails.values[mail as usize];
             let Glance { role, disk_term, .. } = self.glances[sites[*to] as usize];
             is_dead(envelope, role, disk_term)
         };
@@ -391,8 +404,8 @@ impl Model {
             let site = &self.sites.values[*number as usize];
             differ += usize::from(format!("{:?}", site.node) != format!("{:?}", twin.node));
             let mut acts: Vec<Act> = self.acts(site).into_iter().map(|(act, _)| act).collect();
-            let mails = self.mails.values.iter().map(|mail| mail.envelope.clone());
-            acts.extend(mails.filter(|it| it.to == site.id()).map(Act::Deliver));
+            let mails = self.mails.values.iter().filter(|it| it.envelope.to == site.id());
+            acts.extend(mails.map(Mail::delivery));
             for act in acts {
                 let done = |site: &Site| {
                     // Some of these messages can never arrive here and break an invariant. Then

@@ -104,7 +104,7 @@ impl Site {
 
     fn take(&mut self, act: &Act, effects: &mut Effects) {
         match act {
-            Act::Deliver(envelope) => self.node.step(NOW, Input::Message(envelope.clone())),
+            Act::Deliver(origin, envelope) => self.node.receive(NOW, *origin, envelope.clone()),
             Act::Ring(alarm) => self.node.step(alarm.rings_at(), Input::Timer),
             Act::Written(place) => self.written(*place),
             Act::Crash(atoms) => {
@@ -261,6 +261,11 @@ impl Site {
 
     pub fn id(&self) -> NodeId {
         self.config.id
+    }
+
+    /// Whether this is the node that these members mean by its number.
+    pub fn is_member_of(&self, members: &Membership) -> bool {
+        members.directory(self.id()).is_none_or(|named| self.config.directory == Some(named))
     }
 
     pub fn leads(&self) -> bool {

@@ -16,6 +16,14 @@ const REFUSED: &str = "refused: ";
 /// The metadata key that tells a founding node that it must not found a cluster.
 const ENDS_FOUNDER: &str = "raft-ends-founder";
 
+/// The metadata key that tells a node that the member with its number has another directory.
+const OTHER_DIRECTORY: &str = "raft-other-directory";
+
+/// Parts of texts: older programs send nothing else that tells these refusals apart.
+const WIPED: &str = "is a member, and came back with another data directory";
+const OTHER_CLUSTER: &str = "it belongs to another cluster of the same name";
+const OTHER_FOUNDERS: &str = "its list of peers names the members";
+
 /// Why a caller or a callee is refused.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Refusal {
@@ -45,10 +53,14 @@ pub(crate) enum Refusal {
     Stranger(NodeId),
     /// The caller is a member that has lost its data directory, and with it its votes and its log.
     Wiped(NodeId),
+    /// The caller's log has another directory under the number of this node.
+    Displaced(NodeId),
     /// The caller is a member of another cluster with the same name.
     OtherCluster {
         theirs: DirectoryId,
         ours: DirectoryId,
+        /// Whether this cluster has another directory under the caller's number.
+        other_directory: bool,
     },
     /// Neither node has a log, and their lists of founders differ.
     OtherFounders {
@@ -57,22 +69,28 @@ pub(crate) enum Refusal {
     },
     /// The caller was added to an existing cluster, but was started to found one.
     MustJoin(NodeId),
-    /// The caller is a member whose log does not have the cluster's id, and this node has not yet
-    /// reached it at its known address.
+    /// The log does not name the caller's directory, and this node has not reached it at its address.
     NeverMet(NodeId),
     /// Another process with the same node id is connected.
     SecondProcess(NodeId),
     /// This node joins, and the caller's program is too old to record its directory in the log, so
     /// it could never vote.
     Older(NodeId),
+    /// The caller is this very process.
+    Itself,
+    /// No group runs on this host, so no log can judge the caller.
+    NoGroup,
 }
 
 impl Refusal {
     /// Converts the reason why the logs do not admit a node.
-    pub(super) fn of(id: NodeId, why: NotAdmitted) -> Self {
+    pub(super) fn of(id: NodeId, this: NodeId, why: NotAdmitted, other_directory: bool) -> Self {
         match why {
             NotAdmitted::OtherDirectory => Self::Wiped(id),
-            NotAdmitted::OtherCluster { theirs, ours } => Self::OtherCluster { theirs, ours },
+            NotAdmitted::OtherCluster { theirs, ours } => {
+                Self::OtherCluster { theirs, ours, other_directory }
+            }
+            NotAdmitted::Displaced => Self::Displaced(this),
             NotAdmitted::OtherFounders { theirs, ours } => Self::OtherFounders { theirs, ours },
             NotAdmitted::MustJoin => Self::MustJoin(id),
             NotAdmitted::NeverMet => Self::NeverMet(id),
@@ -80,9 +98,7 @@ impl Refusal {
         }
     }
 
-    /// Whether a founding node must stop because of this refusal: a cluster without it exists, or
-    /// the founders differ. Waiting would not help, and together with similar nodes it could found
-    /// a second cluster.
+    /// Whether the caller must not bootstrap: a cluster without it exists, or the founders differ.
     fn ends_founder(&self) -> bool {
         matches!(
             self,
@@ -119,16 +135,21 @@ impl fmt::Display for Refusal {
             Self::Stranger(id) => write!(f, "{id} is not one of the other members"),
             Self::Wiped(id) => write!(
                 f,
-                "{id} is a member, and came back with another data directory: what it promised is lost; \
+                "{id} {WIPED}: what it promised is lost; \
                  remove it from the cluster, start it to join, and add it again"
             ),
-            Self::OtherCluster { theirs, ours } => write!(
+            Self::Displaced(id) => {
+                write!(f, "it knows {id} by another data directory than this node's")
+            }
+            Self::Itself => write!(f, "it has called itself"),
+            Self::NoGroup => write!(f, "no group runs on this node yet"),
+            Self::OtherCluster { theirs, ours, .. } => write!(
                 f,
-                "it belongs to another cluster of the same name: to {theirs}, this node to {ours}; they were founded apart"
+                "{OTHER_CLUSTER}: to {theirs}, this node to {ours}; they were founded apart, or restored from different backups"
             ),
             Self::OtherFounders { theirs, ours } => write!(
                 f,
-                "its list of peers names the members {theirs}, that of this node {ours}; a cluster is founded with the same \
+                "{OTHER_FOUNDERS} {theirs}, that of this node {ours}; a cluster is founded with the same \
                  list on all nodes"
             ),
             Self::MustJoin(id) => write!(
@@ -170,6 +191,9 @@ impl From<&Refusal> for Status {
             | Refusal::OtherFounders { .. }
             | Refusal::MustJoin(_)
             | Refusal::NeverMet(_)
+            | Refusal::Displaced(_)
+            | Refusal::Itself
+            | Refusal::NoGroup
             | Refusal::Older(_) => Code::FailedPrecondition,
             Refusal::Certificate { .. } => Code::Unauthenticated,
             Refusal::Cluster { .. } | Refusal::OtherCluster { .. } | Refusal::Stranger(_) => {
@@ -180,6 +204,9 @@ impl From<&Refusal> for Status {
         if refusal.ends_founder() {
             metadata.insert(ENDS_FOUNDER, MetadataValue::from_static("yes"));
         }
+        if matches!(refusal, Refusal::OtherCluster { other_directory: true, .. }) {
+            metadata.insert(OTHER_DIRECTORY, MetadataValue::from_static("yes"));
+        }
         Self::with_metadata(code, format!("{REFUSED}{refusal}"), metadata)
     }
 }
@@ -189,11 +216,29 @@ impl From<&Refusal> for Status {
 pub(crate) struct Refused {
     pub(crate) why: String,
     pub(crate) ends_founder: bool,
+    /// Whether the callee's log has another directory under this node's number.
+    pub(crate) other_directory: bool,
+}
+
+impl Refused {
+    pub(crate) fn is(&self, refusal: &Refusal) -> bool {
+        self.why == refusal.to_string()
+    }
+
+    pub(crate) fn is_other_cluster(&self) -> bool {
+        self.why.starts_with(OTHER_CLUSTER)
+    }
+
+    pub(crate) fn is_other_founders(&self) -> bool {
+        self.why.starts_with(OTHER_FOUNDERS)
+    }
 }
 
 /// Extracts the refusal from a gRPC status, if it is one.
 pub(crate) fn refusal_in(status: &Status) -> Option<Refused> {
     let why = status.message().strip_prefix(REFUSED)?.to_owned();
-    let ends_founder = status.metadata().contains_key(ENDS_FOUNDER);
-    Some(Refused { why, ends_founder })
+    let other_directory = why.split_once(' ').is_some_and(|(_, rest)| rest.starts_with(WIPED))
+        || status.metadata().contains_key(OTHER_DIRECTORY);
+    let ends_founder = other_directory || status.metadata().contains_key(ENDS_FOUNDER);
+    Some(Refused { why, ends_founder, other_directory })
 }

@@ -1,8 +1,7 @@
 //! Which nodes the handshake accepts.
 
-use std::sync::Arc;
-
-use raft_core::{GroupId, LogIndex, Membership};
+use futures_util::FutureExt as _;
+use raft_core::{LogIndex, Membership};
 
 use super::*;
 use crate::links::convert::Malformed;
@@ -15,12 +14,47 @@ fn identity(cluster: &str, this: u64) -> Identity {
     identity_of(cluster, this, &[1, 2, 3], 0)
 }
 
+const GROUP: GroupId = GroupId(0);
+
+fn members(voters: &[u64]) -> Membership {
+    Membership::new(voters.iter().copied().map(id)).unwrap()
+}
+
+/// These nodes as voters, with their directories, in the cluster that node 1 has named.
+fn named(nodes: &[&Identity]) -> Membership {
+    let voters = Membership::new(nodes.iter().map(|it| it.id)).unwrap();
+    voters.named(DirectoryId::new(1 << 90), nodes.iter().map(|it| (it.id, it.directory().unwrap())))
+}
+
+/// An empty node with this number, and another directory than the usual one.
+fn other_directory(number: u64) -> Identity {
+    let Identity { cluster, id, book, security, .. } = identity("c", number);
+    let other = Identity::new(cluster, id, 99, book, security);
+    other
+        .update(|admission| admission.enter(GROUP, vec![(LogIndex(0), members(&[1, 2, 3]))], true));
+    other
+}
+
+fn commit(node: &Identity, index: u64, members: &Membership) {
+    node.on_members(GROUP, members, LogIndex(index));
+    node.on_committed(GROUP, LogIndex(index));
+}
+
+fn visit(here: &Identity, caller: &Identity) -> Result<Visit, Refusal> {
+    here.check_hello(&caller.hello(here.id))
+}
+
+fn hear(here: &Identity, caller: &Identity) -> Result<(), Refusal> {
+    visit(here, caller).map(drop)
+}
+
 #[test]
 fn members_meet() {
     let (one, two) = (identity("c", 1), identity("c", 2));
-    let caller = Caller { id: id(1), incarnation: one.incarnation, life: one.life };
-    assert_eq!(two.check_hello(&one.hello(id(2))), Ok(caller));
-    assert_eq!(one.check_welcome(Some(two.welcome()), id(2)), Ok(()));
+    let caller = two.check_hello(&one.hello(id(2))).unwrap().peer.process;
+    assert_eq!((caller.id, caller.directory, caller.life), (id(1), one.directory(), one.life));
+    one.check_welcome(Some(two.welcome()), id(2)).unwrap();
+    assert_eq!(hear(&one, &one), Err(Refusal::Itself));
 }
 
 #[test]
@@ -63,7 +97,7 @@ fn a_node_that_speaks_this_version_too_is_let_in() {
     here.check_hello(&hello).unwrap();
     let mut welcome = identity("c", 1).welcome();
     welcome.protocol_version = 2;
-    let refused = here.check_welcome(Some(welcome.clone()), id(1));
+    let refused = here.check_welcome(Some(welcome.clone()), id(1)).map(drop);
     assert_eq!(refused, Err(Refusal::Version { oldest: 2, newest: 2 }));
     for version in [0, 1] {
         welcome.protocol_version = version;
@@ -72,129 +106,88 @@ fn a_node_that_speaks_this_version_too_is_let_in() {
 }
 
 #[test]
-fn who_joins_hears_everyone_and_who_is_behind_hears_whom_it_does_not_know_yet() {
-    let newcomer = identity_of("c", 4, &[1, 2, 3], 0);
-    let member = identity_of("c", 1, &[1, 2, 3, 4], 7);
-    let hear = |here: &Identity, from: &Identity| {
-        let hello = from.hello(here.id);
-        let caller = here.check_hello(&hello)?;
-        here.learn_from(caller, hello.members);
-        Ok::<_, Refusal>(caller)
-    };
-    assert!(hear(&newcomer, &member).is_ok());
+fn newcomer_is_admitted_from_its_addition_to_its_removal() {
+    let (newcomer, two) = (identity("c", 4), identity("c", 2));
+    assert_eq!(hear(&newcomer, &identity_of("c", 1, &[1, 2, 3, 4], 7)), Ok(()));
     assert_eq!(newcomer.book.get(id(1)).unwrap().address, "own:1");
-    // Node 2 does not know node 4 yet. Node 4 sends the membership that it has received, and its
-    // address.
-    let two = identity("c", 2);
-    assert_eq!(
-        two.check_hello(&newcomer.hello(id(2))).unwrap_err(),
-        Refusal::Stranger(id(4)),
-        "it cannot say so itself"
-    );
-    newcomer.on_members(GroupId(0), &Membership::new([1, 2, 3, 4].map(id)).unwrap(), LogIndex(7));
-    assert!(hear(&two, &newcomer).is_ok());
+    assert_eq!(hear(&two, &newcomer), Err(Refusal::Stranger(id(4))), "it cannot say so itself");
+    newcomer.on_members(GROUP, &members(&[1, 2, 3, 4]), LogIndex(7));
+    assert_eq!(hear(&two, &newcomer), Ok(()));
     assert_eq!(two.book.get(id(4)).unwrap().address, "own:4");
-    // A removed node that does not know of its removal is refused by all nodes that do.
-    two.on_members(GroupId(0), &Membership::new([1, 2, 3].map(id)).unwrap(), LogIndex(9));
-    two.on_committed(GroupId(0), LogIndex(9));
-    let refused = two.check_hello(&newcomer.hello(id(2)));
-    assert_eq!(refused, Err(Refusal::Stranger(id(4))));
+    commit(&two, 9, &members(&[1, 2, 3]));
+    assert_eq!(hear(&two, &newcomer), Err(Refusal::Stranger(id(4))));
 }
 
 #[test]
-fn a_voter_with_another_directory_is_refused_until_it_was_removed() {
-    let two = identity("c", 2);
-    let before = identity("c", 1);
-    let caller = two.check_hello(&before.hello(id(2))).unwrap();
-    two.learn_from(caller, before.hello(id(2)).members);
-    let mut wiped = before.hello(id(2));
-    wiped.incarnation = incarnation_to_wire(99);
-    assert_eq!(two.check_hello(&wiped), Err(Refusal::Wiped(id(1))));
-    two.on_members(GroupId(0), &Membership::new([2, 3].map(id)).unwrap(), LogIndex(5));
-    assert_eq!(two.check_hello(&wiped), Err(Refusal::Wiped(id(1))), "that may not come to be");
-    two.on_committed(GroupId(0), LogIndex(5));
-    assert_eq!(two.check_hello(&wiped), Err(Refusal::Stranger(id(1))));
-    let demoted = Membership::from_parts([2, 3].map(id), [], [id(1)]).unwrap();
-    two.on_members(GroupId(0), &demoted, LogIndex(6));
-    let believes_to_found = two.check_hello(&wiped);
-    assert_eq!(believes_to_found, Err(Refusal::MustJoin(id(1))));
-    (wiped.membership, wiped.is_empty) = (None, false);
-    assert!(two.check_hello(&wiped).is_ok());
+fn empty_log_binds_no_peer_to_a_directory() {
+    let (two, first, second) = (identity("c", 2), identity("c", 1), other_directory(1));
+    assert_eq!((hear(&two, &first), hear(&two, &second)), (Ok(()), Ok(())));
+    two.on_committed(GROUP, LogIndex(1));
+    assert_eq!(hear(&two, &first), Err(Refusal::Wiped(id(1))), "the second may have voted");
 }
 
 #[test]
-fn a_lost_disk_is_replaced_on_a_host_without_group_0() {
-    let (before, two) = (identity("c", 1), identity("c", 2));
-    let members = Membership::new([1, 2, 3].map(id)).unwrap();
-    two.enter_group(GroupId(1), vec![(LogIndex(1), members)], false);
-    two.leave_group(GroupId(0));
-    let caller = two.check_hello(&before.hello(id(2))).unwrap();
-    two.learn_from(caller, before.book.to_wire());
-    let mut wiped = before.hello(id(2));
-    wiped.incarnation = incarnation_to_wire(99);
-    assert_eq!(two.check_hello(&wiped), Err(Refusal::Wiped(id(1))));
-    two.on_members(GroupId(1), &Membership::new([2, 3].map(id)).unwrap(), LogIndex(5));
-    two.on_committed(GroupId(1), LogIndex(5));
-    let again = Membership::from_parts([2, 3].map(id), [], [id(1)]).unwrap();
-    two.on_members(GroupId(1), &again, LogIndex(6));
-    assert_eq!(two.check_hello(&wiped).map(drop), Ok(()), "removed and added again");
+fn wiped_founder_joins_after_it_was_removed_and_added() {
+    let [one, two, three] = [1, 2, 3].map(|number| identity("c", number));
+    let wiped = other_directory(1);
+    commit(&two, 2, &named(&[&one, &two, &three]));
+    assert_eq!(hear(&two, &wiped), Err(Refusal::Wiped(id(1))));
+    assert_eq!(hear(&wiped, &two), Err(Refusal::Displaced(id(1))));
+    let rest = named(&[&two, &three]);
+    two.on_members(GROUP, &rest, LogIndex(5));
+    assert_eq!(hear(&two, &wiped), Err(Refusal::Wiped(id(1))), "that may not be committed");
+    two.on_committed(GROUP, LogIndex(5));
+    assert_eq!(hear(&two, &wiped), Err(Refusal::Stranger(id(1))));
+    commit(&two, 6, &rest.with_learner(id(1)).unwrap());
+    assert_eq!(hear(&two, &wiped), Err(Refusal::MustJoin(id(1))));
+    assert_eq!((hear(&wiped, &two), wiped.added_by(GROUP)), (Ok(()), Some(id(2))));
+    two.check_welcome(Some(wiped.welcome()), id(1)).unwrap();
+    assert_eq!(hear(&two, &wiped), Ok(()));
 }
 
 #[test]
-fn a_snapshot_of_one_group_does_not_let_a_wiped_member_of_another_in() {
-    let (before, two) = (identity("c", 1), identity("c", 2));
-    let members = Membership::new([1, 2, 3].map(id)).unwrap();
-    two.enter_group(GroupId(1), vec![(LogIndex(1), members.clone())], false);
-    let caller = two.check_hello(&before.hello(id(2))).unwrap();
-    two.learn_from(caller, before.book.to_wire());
-    let mut wiped = before.hello(id(2));
-    wiped.incarnation = incarnation_to_wire(99);
-    two.on_snapshot(GroupId(1), &members, LogIndex(5));
-    assert_eq!(two.check_hello(&wiped), Err(Refusal::Wiped(id(1))));
-    two.leave_group(GroupId(0));
-    two.on_snapshot(GroupId(1), &members, LogIndex(6));
-    assert_eq!(two.check_hello(&wiped), Err(Refusal::Wiped(id(1))), "it has no log that says so");
-    let membership = Some(members.into());
-    let again = wire::GroupMembers { group: 1, membership, membership_index: 6, is_empty: false };
-    wiped.groups.push(again);
-    assert_eq!(two.check_hello(&wiped).map(drop), Ok(()), "it was added again");
+fn any_group_that_names_another_directory_refuses_the_node() {
+    let [one, two, three] = [1, 2, 3].map(|number| identity("c", number));
+    let log = vec![(LogIndex(2), named(&[&one, &two, &three]))];
+    two.update(|admission| admission.enter(GroupId(1), log, false));
+    assert_eq!(hear(&two, &other_directory(1)), Err(Refusal::Wiped(id(1))));
+    two.update(|admission| admission.leave(GroupId(1)));
+    assert_eq!(hear(&two, &other_directory(1)), Ok(()));
+    two.update(|admission| admission.leave(GROUP));
+    assert_eq!(hear(&two, &one), Err(Refusal::NoGroup));
 }
 
-#[test]
-fn strangers_stay_out_of_a_node_that_is_in_one_group_and_not_in_another() {
-    let (two, stranger) = (identity("c", 2), identity_of("c", 9, &[9], 0));
-    two.on_members(GroupId(2), &Membership::new([1, 3].map(id)).unwrap(), LogIndex(7));
-    assert_eq!(two.check_hello(&stranger.hello(id(2))), Err(Refusal::Stranger(id(9))));
-    two.leave_group(GroupId(0));
-    assert!(two.check_hello(&stranger.hello(id(2))).is_ok(), "it waits to join");
-    two.leave_group(GroupId(2));
-    assert_eq!(two.check_hello(&stranger.hello(id(2))), Err(Refusal::Stranger(id(9))));
-}
-
-/// A stream that began before the removal says nothing about the node that has the number now.
 #[tokio::test(start_paused = true)]
-async fn the_streams_of_a_removed_node_end() {
-    let two = identity("c", 2);
-    let four = Caller { id: id(4), incarnation: 4, life: 1 };
-    let before = Visitors::enter(&two.visitors, four).unwrap();
-    // A node that leaves only one of its groups keeps them.
-    two.on_members(GroupId(1), &Membership::new([2, 4].map(id)).unwrap(), LogIndex(5));
-    two.on_members(GroupId(1), &Membership::new([2].map(id)).unwrap(), LogIndex(6));
-    two.on_members(GroupId(0), &Membership::new([1, 2, 3, 4].map(id)).unwrap(), LogIndex(4));
-    two.on_committed(GroupId(1), LogIndex(6));
-    assert_eq!(two.visitors.callers(), [four]);
-    for (members, index) in [(&[1, 2, 3, 4][..], 5), (&[1, 2, 3], 6)] {
-        assert!(!before.expelled().is_cancelled());
-        let members = Membership::new(members.iter().map(|&number| id(number))).unwrap();
-        two.on_members(GroupId(0), &members, LogIndex(index));
-        two.on_committed(GroupId(0), LogIndex(index));
+async fn stream_of_removed_node_ends_after_the_farewell() {
+    let [one, two, three] = [1, 2, 3].map(|number| identity("c", number));
+    let stream = visit(&two, &three).unwrap();
+    let mut refused = std::pin::pin!(two.until_refused(stream.peer.clone()));
+    commit(&two, 2, &named(&[&one, &two, &three]));
+    two.on_members(GROUP, &named(&[&one, &two]), LogIndex(5));
+    assert!(tokio::time::timeout(10 * FAREWELL, &mut refused).await.is_err(), "not committed");
+    two.on_committed(GROUP, LogIndex(5));
+    let again = two.name(&named(&[&one, &two]).with_learner(id(3)).unwrap(), None);
+    assert_eq!(again.directory(id(3)), None, "a new member with its number is another node");
+    let begin = tokio::time::Instant::now();
+    assert_eq!((refused.await, begin.elapsed()), (Refusal::Stranger(id(3)), FAREWELL));
+}
+
+/// Node 2 was away while node 3 was replaced, and the old machine has connected first.
+#[test]
+fn successor_takes_the_number_from_a_connected_predecessor() {
+    let [one, two, old] = [1, 2, 3].map(|number| identity("c", number));
+    let new = other_directory(3);
+    for node in [&two, &old] {
+        commit(node, 2, &named(&[&one, &two, &old]));
     }
-    assert!(two.visitors.callers().is_empty());
-    before.expelled().cancelled().await;
-    let again = Visitors::enter(&two.visitors, four).unwrap();
-    drop(before);
-    assert!(!again.expelled().is_cancelled());
-    assert_eq!(two.visitors.callers(), [four], "its directory can be recorded");
+    commit(&new, 9, &named(&[&one, &two, &new]));
+    let first = visit(&two, &old).unwrap();
+    let second = visit(&two, &new).unwrap();
+    let refused = Refusal::SecondProcess(id(3));
+    assert_eq!(two.until_refused(first.peer.clone()).now_or_never(), Some(refused.clone()));
+    drop(first);
+    assert_eq!(hear(&two, &old), Err(refused));
+    assert_eq!(two.until_refused(second.peer.clone()).now_or_never(), None);
 }
 
 #[test]
@@ -208,22 +201,23 @@ fn a_callee_that_is_someone_else_is_refused() {
     let one = identity("c", 1);
     let (meant, this) = (id(2), id(3));
     let welcome = identity("c", 3).welcome();
-    assert_eq!(one.check_welcome(Some(welcome), meant), Err(Refusal::Target { meant, this }));
-    assert_eq!(one.check_welcome(None, meant), Err(Refusal::NoGreeting));
+    assert_eq!(
+        one.check_welcome(Some(welcome), meant).map(drop),
+        Err(Refusal::Target { meant, this })
+    );
+    assert_eq!(one.check_welcome(None, meant).map(drop), Err(Refusal::NoGreeting));
 }
 
 #[test]
 fn a_second_process_of_the_same_node_waits_until_the_first_is_gone() {
-    let visitors = Arc::new(Visitors::default());
-    let caller = |incarnation, life| Caller { id: id(1), incarnation, life };
-    let first = Visitors::enter(&visitors, caller(7, 1)).unwrap();
-    let again = Visitors::enter(&visitors, caller(7, 1)).unwrap();
-    let on_a_copy = caller(7, 2);
-    for second in [caller(8, 1), on_a_copy] {
+    let (two, first, on_a_copy) = (identity("c", 2), identity("c", 1), identity("c", 1));
+    let streams = [(); 2].map(|()| visit(&two, &first).unwrap());
+    for second in [&other_directory(1), &on_a_copy] {
         let refused = Err(Refusal::SecondProcess(id(1)));
-        assert_eq!(Visitors::enter(&visitors, second).map(drop), refused);
-        assert_eq!(visitors.check(second), refused, "nor is it called");
+        assert_eq!(hear(&two, second), refused);
+        let called = two.check_welcome(Some(second.welcome()), id(1));
+        assert_eq!(called.map(drop), refused, "nor is it called");
     }
-    drop((first, again));
-    assert_eq!(Visitors::enter(&visitors, on_a_copy).unwrap().caller(), id(1));
+    drop(streams);
+    assert_eq!(hear(&two, &on_a_copy), Ok(()));
 }

@@ -1,130 +1,86 @@
-//! The connected processes: if a node runs twice, it must not vote twice.
+//! The connected processes: one for each node id.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
 
-use raft_core::{Admission, DirectoryId, NodeId};
-use tokio_util::sync::CancellationToken;
+use raft_core::{DirectoryId, LogIndex, NodeId};
 
-use super::{Caller, Refusal};
+use super::{Peer, Refusal};
 
-/// How long a removed node keeps its streams. A leader that was removed asks another node to take
-/// over, and that message may arrive after the removal is committed here.
-const FAREWELL: Duration = Duration::from_secs(1);
-
-/// The process and the data directory of each connected node.
+/// The process of each connected node.
 ///
-/// Two processes with the same node id could vote twice in one term, even if one uses a copy of the
-/// other's directory. So the second process is refused while the first is connected.
+/// Two processes on copies of a directory could vote twice in one term, so the second is refused
+/// while the first is connected. Of two directories, the one that became a member later gets the
+/// node id: it has replaced the other, in entries that this node may lack.
 #[derive(Debug, Default)]
 pub(crate) struct Visitors {
-    seen: Mutex<BTreeMap<NodeId, Visits>>,
+    /// The process with each id, and the number of its streams.
+    connected: Mutex<BTreeMap<NodeId, (Process, usize)>>,
 }
 
-#[derive(Debug)]
-struct Visits {
-    caller: Caller,
-    streams: usize,
-    /// Whether the node was removed since: another node may have its id by now.
-    has_left: bool,
-    /// Ends the node's streams.
-    expelled: CancellationToken,
+/// A process of another node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Process {
+    pub(crate) id: NodeId,
+    pub(crate) directory: Option<DirectoryId>,
+    /// The random number of the process; 0 if unknown, as with older programs.
+    pub(crate) life: u64,
+    /// The index since which its log names its directory.
+    pub(crate) member_since: LogIndex,
 }
 
 /// An open stream of a caller.
 #[derive(Debug)]
 pub(crate) struct Visit {
     visitors: Arc<Visitors>,
-    caller: Caller,
-    expelled: CancellationToken,
+    pub(crate) peer: Peer,
+}
+
+impl Process {
+    fn is(&self, other: &Self) -> bool {
+        (self.directory, self.life) == (other.directory, other.life)
+    }
+
+    fn yields_to(&self, other: &Self) -> Result<(), Refusal> {
+        let replaces = self.directory != other.directory && other.member_since > self.member_since;
+        if self.is(other) || replaces { Ok(()) } else { Err(Refusal::SecondProcess(other.id)) }
+    }
 }
 
 impl Visitors {
-    /// Registers a new stream.
-    pub(crate) fn enter(visitors: &Arc<Self>, caller: Caller) -> Result<Visit, Refusal> {
-        let mut seen = visitors.seen();
-        let new = || {
-            let expelled = CancellationToken::new();
-            Visits { caller, streams: 0, has_left: false, expelled }
-        };
-        let visits = seen.entry(caller.id).or_insert_with(new);
-        if visits.caller != caller {
-            return Err(Refusal::SecondProcess(caller.id));
-        }
-        if visits.expelled.is_cancelled() {
-            // It was admitted again: the streams from before end, and this one stays.
-            (visits.has_left, visits.expelled) = (false, CancellationToken::new());
-        }
-        visits.streams += 1;
-        let expelled = visits.expelled.clone();
-        drop(seen);
-        Ok(Visit { visitors: Arc::clone(visitors), caller, expelled })
+    /// Registers a new stream, and returns whether its process has replaced another.
+    pub(crate) fn enter(visitors: &Arc<Self>, peer: Peer) -> Result<(Visit, bool), Refusal> {
+        let (mut connected, process) = (visitors.connected(), peer.process);
+        let (known, streams) = connected.entry(process.id).or_insert((process, 0));
+        known.yields_to(&process)?;
+        let replaces = !known.is(&process);
+        (*known, *streams) = (process, if replaces { 1 } else { *streams + 1 });
+        Ok((Visit { visitors: Arc::clone(visitors), peer }, replaces))
     }
 
-    /// Checks that no other process is connected with this node id.
-    pub(crate) fn check(&self, other: Caller) -> Result<(), Refusal> {
-        match self.seen().get(&other.id) {
-            Some(visits) if visits.caller != other => Err(Refusal::SecondProcess(other.id)),
-            Some(_) | None => Ok(()),
-        }
+    /// Checks that no other process has a better claim to this node id.
+    pub(crate) fn check(&self, other: &Process) -> Result<(), Refusal> {
+        self.connected().get(&other.id).map_or(Ok(()), |(known, _)| known.yields_to(other))
     }
 
-    /// All connected members.
-    pub(crate) fn callers(&self) -> Vec<Caller> {
-        let seen = self.seen();
-        seen.values().filter(|visits| !visits.has_left).map(|visits| visits.caller).collect()
+    /// The process that is connected with this node id.
+    pub(crate) fn get(&self, id: NodeId) -> Option<Process> {
+        self.connected().get(&id).map(|(process, _)| *process)
     }
 
-    /// Records that these nodes have left the cluster, and that this is committed. Soon ends their
-    /// streams, because only the greeting of a new one shows whether they are members again.
-    pub(crate) fn note_left(&self, has_left: impl Fn(NodeId) -> bool) {
-        for (_, visits) in self.seen().iter_mut().filter(|(id, _)| has_left(**id)) {
-            visits.has_left = true;
-            let expelled = visits.expelled.clone();
-            tokio::spawn(async move {
-                tokio::time::sleep(FAREWELL).await;
-                expelled.cancel();
-            });
-        }
-    }
-
-    /// Ends the streams of nodes that cannot be members, and of those that have left if their
-    /// numbers are those of members again.
-    pub(crate) fn expel(&self, admission: &Admission) {
-        for Visits { caller, has_left, expelled, .. } in self.seen().values() {
-            let may_be = admission.may_be(caller.id, DirectoryId::new(caller.incarnation));
-            if !may_be || *has_left && admission.is_member(caller.id) {
-                expelled.cancel();
-            }
-        }
-    }
-
-    fn seen(&self) -> MutexGuard<'_, BTreeMap<NodeId, Visits>> {
+    fn connected(&self) -> MutexGuard<'_, BTreeMap<NodeId, (Process, usize)>> {
         // Each statement leaves the map consistent, so a poisoned lock is harmless.
-        self.seen.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-impl Visit {
-    /// Cancelled when the caller must be disconnected.
-    pub(crate) fn expelled(&self) -> CancellationToken {
-        self.expelled.clone()
-    }
-
-    /// The node that opened the stream.
-    pub(crate) fn caller(&self) -> NodeId {
-        self.caller.id
+        self.connected.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 impl Drop for Visit {
     fn drop(&mut self) {
-        let mut seen = self.visitors.seen();
-        if let Some(visits) = seen.get_mut(&self.caller.id) {
-            visits.streams = visits.streams.saturating_sub(1);
-            if visits.streams == 0 {
-                seen.remove(&self.caller.id);
+        let (mut connected, process) = (self.visitors.connected(), self.peer.process);
+        if let Some((_, streams)) = connected.get_mut(&process.id).filter(|it| it.0.is(&process)) {
+            *streams = streams.saturating_sub(1);
+            if *streams == 0 {
+                connected.remove(&process.id);
             }
         }
     }

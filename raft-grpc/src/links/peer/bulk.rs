@@ -37,7 +37,7 @@ impl LinkTask {
     }
 
     async fn connect_and_send_entries(&mut self) -> Result<std::convert::Infallible, LinkError> {
-        let (requests, mut replies) = self.connect(BULK_KEEPALIVE_TIMEOUT).await?;
+        let ((requests, mut replies), _) = self.connect(BULK_KEEPALIVE_TIMEOUT).await?;
         self.backoff.reset();
         let mut linger = Linger::default();
         loop {
@@ -82,7 +82,7 @@ impl LinkTask {
     }
 
     async fn connect_and_send_pieces(&mut self, first: Envelope) -> Result<(), LinkError> {
-        let (requests, mut replies) = self.connect(BULK_KEEPALIVE_TIMEOUT).await?;
+        let ((requests, mut replies), _) = self.connect(BULK_KEEPALIVE_TIMEOUT).await?;
         self.backoff.reset();
         let mut next = Some(first);
         while let Some(piece) = next {

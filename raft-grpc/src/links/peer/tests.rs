@@ -15,7 +15,9 @@ fn members<const N: usize>(ids: [u64; N]) -> Membership {
 fn links() -> Arc<Links> {
     let identity = Arc::new(identity_of("c", 1, &[1, 2, 3], 0));
     let (groups, tasks, stop) = (Arc::default(), TaskTracker::new(), CancellationToken::new());
-    Links::start(&identity, &members([1, 2, 3]), &groups, &tasks, &stop)
+    let links = Links::start(&identity, &groups, &tasks, &stop);
+    links.follow(GroupId(0), &members([1, 2, 3]));
+    links
 }
 
 fn linked(links: &Links) -> Vec<u64> {
@@ -61,7 +63,11 @@ async fn a_change_of_members_ends_the_backoff() {
     // The clock is paused. This lets the tasks run, and is shorter than any backoff.
     let run_tasks = || tokio::time::sleep(Duration::from_millis(1));
     run_tasks().await;
-    let refused = Refused { why: Refusal::Stranger(id(1)).to_string(), ends_founder: false };
+    let refused = Refused {
+        why: Refusal::Stranger(id(1)).to_string(),
+        ends_founder: false,
+        other_directory: false,
+    };
     *links.links()[&id(2)].state.refusal() = Some(refused);
 
     links.follow(GroupId(0), &members([1, 2, 3]));

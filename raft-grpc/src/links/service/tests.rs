@@ -193,7 +193,7 @@ async fn an_order_must_come_from_a_member_and_mean_something() {
     let (hello, order) = (hello(), remove(3));
     let request = wire::OrderRequest { hello, timeout_ms: 1000, order, group: 0 };
     let reply = client.order(request).await.unwrap().into_inner();
-    assert_eq!(identity.check_welcome(reply.welcome, id(1)), Ok(()));
+    identity.check_welcome(reply.welcome, id(1)).unwrap();
     let end = crate::links::convert::order_outcome_from_wire(reply.outcome);
     assert_eq!(end, Err(crate::OrderError::NotLeader { leader: None }), "it does not lead");
     node.shutdown().await;

@@ -1,9 +1,11 @@
 //! Founding clusters with different lists of peers, with outdated addresses, or beside another
 //! cluster.
 
-use super::{count, make_leader, sum};
-use crate::harness::{Cluster, address, id};
-use raft_grpc::Fatal;
+use super::{add, count, make_leader, sum, was_refused};
+use crate::harness::{Cluster, Counter, PATIENCE, address, id, wait_for};
+use raft_grpc::{
+    Fatal, Joining, LogIndex, LogPosition, RoleKind, StateMachine as _, Term, Timestamp,
+};
 
 /// Two clusters of the same name, whose nodes all advertise their addresses.
 fn two_clusters() -> [Cluster; 2] {
@@ -66,9 +68,7 @@ fn one_node_does_not_become_three_by_a_list() {
     cluster.configs[0].peers = all;
     (1..=3).for_each(|number| cluster.start(number));
     for number in [2, 3] {
-        let end = cluster.take(number);
-        let end = cluster.block_on(end.life_end());
-        assert!(matches!(&*end, Err(Fatal::NoFounder { by, .. }) if *by == id(1)), "{end:?}");
+        cluster.until_joining(number, Joining::NewMember);
     }
     assert_eq!(sum(&cluster, 1), 10);
 }
@@ -107,4 +107,141 @@ fn a_cluster_that_moved_as_a_whole_finds_itself_by_its_configuration() {
     }
     (1..=3).for_each(|number| cluster.start(number));
     assert_eq!(cluster.agreed_state().0, 10);
+}
+
+fn wipe(cluster: &Cluster, number: usize) {
+    std::fs::remove_dir_all(&cluster.configs[number - 1].data_dir).expect("it is there");
+}
+
+/// Waits until a node stops by itself, and checks the reason.
+fn assert_stops(cluster: &mut Cluster, number: usize, is_expected: fn(&Fatal) -> bool) {
+    let node = cluster.take(number);
+    let end = cluster.block_on(node.life_end());
+    assert!(end.as_ref().as_ref().is_err_and(is_expected), "{end:?}");
+}
+
+/// Three of five nodes are new, so they are a majority of their list.
+#[test]
+fn empty_nodes_beside_a_cluster_wait_and_are_added_without_a_restart() {
+    let mut cluster = Cluster::new(5);
+    for config in &mut cluster.configs {
+        config.founding_patience = std::time::Duration::ZERO;
+        if config.id <= id(2) {
+            config.peers.retain(|&peer, _| peer <= id(2));
+        }
+    }
+    (1..=2).for_each(|number| cluster.start(number));
+    count(&cluster, 1, 10);
+    (3..=5).for_each(|number| cluster.start(number));
+    (3..=5).for_each(|number| cluster.until_joining(number, Joining::NewMember));
+    for number in 3..=5 {
+        let status = cluster.handle(number).status().raft;
+        assert_eq!((status.role, status.term), (RoleKind::Follower, Term(0)));
+        add(&cluster, number, number);
+    }
+    (1..=5).for_each(|number| cluster.kill(number));
+    (3..=5).for_each(|number| cluster.start(number));
+    assert_eq!(cluster.agreed_state().0, 10);
+}
+
+#[test]
+fn node_that_began_alone_stops_if_it_bootstraps_again() {
+    let mut cluster = super::grown();
+    (1..=3).for_each(|number| cluster.kill(number));
+    wipe(&cluster, 1);
+    cluster.start(1);
+    count(&cluster, 1, 1);
+    (2..=3).for_each(|number| cluster.start(number));
+    assert_stops(&mut cluster, 1, |end| matches!(end, Fatal::LostDirectory { .. }));
+    assert_eq!(sum(&cluster, 2), 10);
+}
+
+#[test]
+fn wiped_majority_that_has_bootstrapped_stops_when_a_survivor_returns() {
+    let mut cluster = Cluster::started(3);
+    count(&cluster, 1, 10);
+    wait_for("all to be named", || {
+        let members = cluster.handle(1).status().raft.membership;
+        (1..=3).all(|number| members.directory(id(number)).is_some()).then_some(())
+    });
+    cluster.until_named();
+    (1..=3).for_each(|number| cluster.kill(number));
+    for number in 2..=3 {
+        wipe(&cluster, number);
+        cluster.start(number);
+    }
+    count(&cluster, 2, 30);
+    cluster.start(1);
+    for number in 2..=3 {
+        assert_stops(&mut cluster, number, |end| matches!(end, Fatal::LostDirectory { .. }));
+    }
+    assert!(cluster.handle(1).status().raft.last.index < LogIndex(30), "it has taken nothing");
+}
+
+/// An old cluster of the same name still calls the address of a new node.
+#[test]
+fn founder_that_another_cluster_calls_still_bootstraps() {
+    let [mut old, mut new] = two_clusters();
+    (1..=3).for_each(|number| old.start(number));
+    count(&old, 1, 10);
+    wait_for("node 3 to be named", || old.handle(1).status().raft.membership.directory(id(3)));
+    old.until_named();
+    old.kill(3);
+    let taken = old.configs[2].listen;
+    (new.configs[2].listen, new.configs[2].advertise) = (taken, Some(taken.to_string()));
+    new.configs.iter_mut().for_each(|config| drop(config.peers.insert(id(3), taken.to_string())));
+    new.start(3);
+    wait_for("the old cluster to call", || {
+        was_refused(&old.configs[0], &new.configs[2]).then_some(())
+    });
+    (1..=2).for_each(|number| new.start(number));
+    count(&new, 3, 5);
+    assert_eq!((new.agreed_state().0, sum(&old, 1)), (5, 10));
+}
+
+#[test]
+fn node_that_was_started_as_a_founder_can_be_told_to_join() {
+    let mut cluster = Cluster::new(2);
+    cluster.configs[0].peers.remove(&id(2));
+    cluster.start(2);
+    cluster.kill(2);
+    cluster.configs[1].join = true;
+    (1..=2).for_each(|number| cluster.start(number));
+    assert_eq!(cluster.handle(2).status().raft.membership.voters(), [id(1)]);
+    count(&cluster, 1, 10);
+    add(&cluster, 2, 2);
+    assert_eq!(cluster.agreed_state().0, 10);
+}
+
+/// Restores a node from a backup with this sum.
+fn restore(cluster: &Cluster, number: usize, sum: u64) {
+    let mut bytes = Vec::new();
+    Counter { sum, ..Counter::default() }.snapshot().write(&mut bytes).expect("memory");
+    let (config, position) = (&cluster.configs[number - 1], LogPosition::new(Term(3), LogIndex(9)));
+    raft_grpc::restore_backup(config, position, Timestamp(0), &mut &bytes[..]).expect("it is new");
+}
+
+#[test]
+fn node_restored_from_another_backup_stops() {
+    let mut cluster = Cluster::new(3);
+    for (number, sum) in [(1, 15), (2, 5), (3, 5)] {
+        restore(&cluster, number, sum);
+        cluster.start(number);
+    }
+    assert_stops(&mut cluster, 1, |end| matches!(end, Fatal::NoFounder { .. }));
+    assert_eq!(cluster.agreed_state().0, 5);
+}
+
+#[test]
+fn empty_node_beside_restored_ones_waits_to_be_replaced() {
+    let mut cluster = Cluster::new(3);
+    (1..=2).for_each(|number| restore(&cluster, number, 5));
+    (1..=3).for_each(|number| cluster.start(number));
+    cluster.until_joining(3, Joining::Replacement);
+    let (leader, there) = (cluster.handle(1), cluster.configs[2].listen.to_string());
+    assert_eq!(sum(&cluster, 1), 5);
+    assert!(cluster.block_on(leader.add_member(id(3), &there, PATIENCE)).is_err());
+    cluster.block_on(leader.remove_member(id(3), PATIENCE)).expect("two of three run");
+    add(&cluster, 3, 3);
+    assert_eq!(cluster.agreed_state().0, 5);
 }

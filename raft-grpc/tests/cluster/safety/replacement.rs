@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::{catches_up, count, make_leader, order, replace};
 use crate::harness::{Cluster, PATIENCE, id, number_command, wait_for};
-use raft_grpc::{Fatal, LogIndex, NodeConfig, RoleKind};
+use raft_grpc::{Joining, LogIndex, NodeConfig, RoleKind};
 
 /// One of three nodes is down while the others acknowledge writes. Then all nodes fail, one of the
 /// two loses its disk, and the other one restarts late. The first node and the one without its disk
@@ -38,9 +38,8 @@ fn a_node_without_its_disk_is_kept_out(by_one_that_had_a_snapshot: bool) {
     std::fs::remove_dir_all(&cluster.configs[wiped - 1].data_dir).expect("it is there");
     cluster.start(behind);
     cluster.start(wiped);
-    let without_disk = cluster.take(wiped);
-    let end = cluster.block_on(without_disk.life_end());
-    assert!(matches!(&*end, Err(Fatal::LostDirectory { by }) if *by == id(behind)), "{end:?}");
+    cluster.until_joining(wiped, Joining::Replacement);
+    cluster.kill(wiped);
     assert_ne!(cluster.handle(behind).status().raft.role, RoleKind::Leader);
     cluster.start(at);
     assert_eq!(cluster.agreed_state().0, before + 20, "what was acknowledged");

@@ -1,0 +1,181 @@
+//! Bootstrapping: a node with an empty log asks its peers first. It founds a cluster only with
+//! other empty nodes; if a peer has a cluster, it waits to be added.
+
+use std::time::Duration;
+
+use raft_core::{Envelope, Founding, Instant as Moment, LogPosition, Membership, Message, NodeId};
+
+use super::Driver;
+use crate::error::Fatal;
+use crate::links::handshake::{Refusal, Refused};
+use crate::links::peer::Answer;
+use crate::status::Joining;
+
+/// How often the answers of the peers are looked at, while the log is empty and after that.
+const EMPTY_INTERVAL: Duration = Duration::from_millis(20);
+const LATER_INTERVAL: Duration = Duration::from_millis(100);
+
+/// How long a founder with another list of peers is no reason to stop: both may yet find a cluster.
+const DISAGREEMENT_GRACE: Duration = Duration::from_secs(2);
+
+/// The state of a node until its log names the directories of all voters.
+#[derive(Debug)]
+pub(crate) struct Bootstrap {
+    wait: Founding,
+    patience: Duration,
+    started: Moment,
+    /// Whether the log was empty at the start.
+    pub(super) began_empty: bool,
+    /// Whether the log is marked as one that joins a cluster.
+    joined: bool,
+    /// Whether the node must neither campaign nor vote for an empty log.
+    abstains: bool,
+    pub(super) due: Moment,
+}
+
+impl Bootstrap {
+    pub(crate) fn new(patience: Duration, now: Moment, is_empty: bool, joined: bool) -> Self {
+        let wait = Founding::new(patience);
+        Self {
+            wait,
+            patience,
+            started: now,
+            began_empty: is_empty,
+            joined,
+            abstains: is_empty,
+            due: now,
+        }
+    }
+
+    /// Whether the node may receive this message.
+    pub(super) fn admits(&self, envelope: &Envelope) -> bool {
+        !self.abstains
+            || !matches!(envelope.message, Message::RequestVote { last: LogPosition::ZERO, .. })
+    }
+}
+
+impl Driver {
+    /// Marks the log as joined if the handshake has found that a cluster adds this node. Call this
+    /// before the node gets any input: the log must not have an entry of that cluster before.
+    pub(super) fn join_if_added(&mut self) -> Result<(), Fatal> {
+        let may_join = self.bootstrap.began_empty && !self.bootstrap.joined;
+        let Some(by) = may_join.then(|| self.identity.added_by(self.group)).flatten() else {
+            return Ok(());
+        };
+        if self.node.status().last > LogPosition::ZERO {
+            return Err(Fatal::NoFounder {
+                by,
+                why: Refusal::MustJoin(self.identity.id).to_string(),
+            });
+        }
+        self.bootstrap.joined = true;
+        self.wal.mark_joined();
+        self.node.mark_joined();
+        Ok(())
+    }
+
+    /// Decides by the answers of the peers whether this node may campaign, or has to stop.
+    pub(super) fn consult_peers(&mut self, now: Moment) -> Result<(), Fatal> {
+        if now < self.bootstrap.due {
+            return Ok(());
+        }
+        let status = self.node.status();
+        let members = &status.membership;
+        // A voter whose directory the log names is known to be of this cluster, whatever it says.
+        let mut answers = self.links.answers();
+        answers.retain(|(id, _)| members.is_voter(*id) && members.directory(*id).is_none());
+        if status.last == LogPosition::ZERO && self.bootstrap.began_empty {
+            self.bootstrap.due = now.after(EMPTY_INTERVAL);
+            return self.wait_for_cluster(now, members, &answers);
+        }
+        self.bootstrap.abstains = false;
+        self.publisher.set_joining(None);
+        self.node.campaign_from(now);
+        let is_unnamed = |id: &NodeId| members.directory(*id).is_none();
+        if self.bootstrap.joined || !members.voters().iter().any(is_unnamed) {
+            self.bootstrap.due = Moment::FAR_FUTURE;
+            return Ok(());
+        }
+        self.bootstrap.due = now.after(LATER_INTERVAL);
+        self.stop_if_disowned(members, &answers)
+    }
+
+    /// Keeps an empty node from campaigning until all founders are there or its patience is over,
+    /// and for as long as a peer has a cluster.
+    fn wait_for_cluster(
+        &mut self,
+        now: Moment,
+        members: &Membership,
+        answers: &[(NodeId, Answer)],
+    ) -> Result<(), Fatal> {
+        let (own, group) = (self.identity.id, self.group);
+        let joining = self.joining(members, answers);
+        if self.publisher.set_joining(joining) && joining.is_some() {
+            tracing::warn!(target: "raft_grpc::driver::members", node = %own, "waits to be added to the cluster of its peers");
+        }
+        let has_cluster = joining.is_some() || answers.iter().any(|(_, it)| it.has_cluster(group));
+        let disagrees = refusals(answers).find(|(_, refused)| refused.is_other_founders());
+        if let Some((by, refused)) = disagrees.filter(|_| !has_cluster)
+            && now >= self.bootstrap.started.after(DISAGREEMENT_GRACE)
+        {
+            return Err(Fatal::NoFounder { by, why: refused.why.clone() });
+        }
+        let is_asking = answers.iter().any(|(_, answer)| matches!(answer, Answer::Pending));
+        let Bootstrap { wait, patience, abstains, .. } = &mut self.bootstrap;
+        *abstains = has_cluster || is_asking || disagrees.is_some();
+        let is_new = wait.is_new();
+        let founds = |id| answers.iter().any(|(peer, answer)| *peer == id && answer.is_empty());
+        // A host that has run other groups has met its peers before.
+        let is_founder = self.identity.admission().is_founder();
+        let from = if is_founder { wait.look(now, own, members, founds) } else { now };
+        if is_new && from > now {
+            tracing::info!(target: "raft_grpc::driver::members", node = %own, "founds a cluster: waiting up to {patience:?} for all \
+                other nodes");
+        }
+        self.node.campaign_from(if *abstains { Moment::FAR_FUTURE } else { from });
+        Ok(())
+    }
+
+    /// The reason why this empty node has to be added, if it has to.
+    fn joining(&self, members: &Membership, answers: &[(NodeId, Answer)]) -> Option<Joining> {
+        // A caller counts only for a node without peers to ask: it may have an outdated address.
+        let has_peers = !answers.is_empty() && !self.bootstrap.joined;
+        let is_displaced = !has_peers && self.identity.displaced_by.get().is_some();
+        let mut excluded = refusals(answers)
+            .filter(|(_, it)| it.ends_founder && !it.is_other_founders())
+            .peekable();
+        let is_excluded = self.bootstrap.joined
+            || !members.contains(self.identity.id)
+            || excluded.peek().is_some();
+        if is_displaced || excluded.any(|(_, refused)| refused.other_directory) {
+            return Some(Joining::Replacement);
+        }
+        is_excluded.then_some(Joining::NewMember)
+    }
+
+    /// Stops a node that has bootstrapped, or was restored, beside the cluster of its peers.
+    fn stop_if_disowned(
+        &self,
+        members: &Membership,
+        answers: &[(NodeId, Answer)],
+    ) -> Result<(), Fatal> {
+        let is_alone = members.voters() == [self.identity.id];
+        let caller = self.identity.displaced_by.get().copied().filter(|_| is_alone);
+        let peer = refusals(answers).find(|(_, refused)| refused.other_directory);
+        if let Some(by) = caller.or(peer.map(|(by, _)| by)) {
+            return Err(Fatal::LostDirectory { by });
+        }
+        let apart = || refusals(answers).filter(|(_, refused)| refused.is_other_cluster());
+        match apart().next().filter(|_| members.is_quorum(|id| apart().any(|(by, _)| by == id))) {
+            Some((by, refused)) => Err(Fatal::NoFounder { by, why: refused.why.clone() }),
+            None => Ok(()),
+        }
+    }
+}
+
+fn refusals(answers: &[(NodeId, Answer)]) -> impl Iterator<Item = (NodeId, &Refused)> {
+    answers.iter().filter_map(|(id, answer)| match answer {
+        Answer::Refused(refused) => Some((*id, refused)),
+        _ => None,
+    })
+}

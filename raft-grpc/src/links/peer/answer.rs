@@ -1,0 +1,41 @@
+//! A peer's last answer to this node's handshake.
+
+use raft_core::{Greeting, GroupId};
+
+use crate::links::connect::LinkError;
+use crate::links::handshake::Refused;
+
+/// The last answer of a peer. It outlasts the peer: a cluster still exists while it is down.
+#[derive(Clone, Debug, Default)]
+pub(crate) enum Answer {
+    /// The first call has not ended yet.
+    #[default]
+    Pending,
+    /// No call has reached the peer.
+    Unreachable,
+    Welcome(Greeting),
+    Refused(Refused),
+}
+
+impl Answer {
+    /// Records a failed or lost connection.
+    pub(super) fn note_failure(&mut self, why: &LinkError) {
+        match why.refusal() {
+            Some(refused) if refused.ends_founder => *self = Self::Refused(refused),
+            _ if matches!(self, Self::Pending) => *self = Self::Unreachable,
+            _ => {}
+        }
+    }
+
+    /// Whether the peer has an empty log.
+    pub(crate) fn is_empty(&self) -> bool {
+        matches!(self, Self::Welcome(greeting) if greeting.groups.iter().any(|it| it.is_empty))
+    }
+
+    /// Whether the peer's log shows that this group has had a leader which a majority followed.
+    pub(crate) fn has_cluster(&self, group: GroupId) -> bool {
+        let Self::Welcome(Greeting { from, groups, .. }) = self else { return false };
+        let mut told = groups.iter().filter(|it| it.group == group);
+        told.any(|it| it.cluster.is_some() || it.membership.directory(*from).is_some())
+    }
+}

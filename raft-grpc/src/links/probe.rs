@@ -1,0 +1,55 @@
+//! The check that a node which an operator adds again is the member with its number.
+
+use raft_core::GroupId;
+use tokio::time::{Instant, timeout};
+
+use crate::config::is_sound;
+use crate::links::connect::{KEEPALIVE_TIMEOUT, LinkError, open_peer_stream};
+use crate::links::handshake::{Identity, Refusal};
+use crate::orders::{Done, Edit, LeaderOrder, OrderError, Orders};
+
+/// Carries out an operator's request on this node, unless it takes another node for a member.
+pub(crate) async fn carry_out_checked(
+    identity: &Identity,
+    orders: &Orders,
+    group: GroupId,
+    order: &LeaderOrder,
+    deadline: Instant,
+) -> Result<Done, OrderError> {
+    check_member(identity, group, order, deadline).await?;
+    orders.carry_out(order, deadline).await
+}
+
+/// Refuses to add or promote a member if another node answers at the given address. If the member's
+/// directory is recorded, that must answer there, unless it is the member's known address.
+async fn check_member(
+    identity: &Identity,
+    group: GroupId,
+    order: &LeaderOrder,
+    deadline: Instant,
+) -> Result<(), OrderError> {
+    let (id, given) = match order {
+        LeaderOrder::Change(Edit::AddLearner { id, address, .. }) => (*id, Some(address)),
+        LeaderOrder::Change(Edit::Promote(id)) => (*id, None),
+        _ => return Ok(()),
+    };
+    let members = identity.admission().groups().find(|it| it.0 == group).map(|it| it.1.clone());
+    let recorded = members.as_ref().and_then(|members| members.directory(id));
+    // Any node may become a learner whose directory is not recorded yet.
+    let is_taken = recorded.is_some() || members.is_some_and(|members| members.is_voter(id));
+    let known = identity.book.address(id, 0);
+    let Some(address) = given.or(known.as_ref()).filter(|it| is_taken && is_sound(it, "")) else {
+        return Ok(());
+    };
+    let limit = deadline.saturating_duration_since(Instant::now()) / 2;
+    let called = timeout(limit, open_peer_stream(identity, id, address, KEEPALIVE_TIMEOUT)).await;
+    let is_member = match called.unwrap_or(Err(LinkError::Silent)) {
+        Ok((_, peer)) => recorded.is_none() || peer.process.directory == recorded,
+        Err(LinkError::Refused(_)) => false,
+        Err(why) => match why.refusal() {
+            Some(refused) => refused.is(&Refusal::Itself),
+            None => recorded.is_none() || known.as_ref() == Some(address),
+        },
+    };
+    if is_member { Ok(()) } else { Err(OrderError::LostDirectory(id)) }
+}
