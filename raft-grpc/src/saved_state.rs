@@ -144,7 +144,8 @@ impl SavedState {
         let at_base = (log.base.position, log.base.timestamp);
         let (last, latest) = log.entries.last().map_or(at_base, |it| (it.position(), it.timestamp));
         let position = self.position;
-        let is_alone = is_only_voter(&membership, node);
+        // A log that knows of lost entries may have lost the other voters with them.
+        let is_alone = is_only_voter(&membership, node) && log.lost == LogPosition::ZERO;
         let continues = position.index > last.index
             && (last.term..=log.hard_state.term).contains(&position.term);
         // The timestamps of the lost entries are unknown, but not in the future.

@@ -95,7 +95,8 @@ impl Refused {
 /// applied or may still apply. Only a decision that is recorded under the idempotency key does: any
 /// other refusal is that of one node at one moment.
 pub(super) fn speaks_for_all_tries<B>(answer: &Response<B>) -> bool {
-    answer.status().is_success() || answer.headers().contains_key(IDEMPOTENCY_RECORDED)
+    let recorded = answer.headers().get(IDEMPOTENCY_RECORDED);
+    recorded.map_or(answer.status().is_success(), |recorded| recorded == "true")
 }
 
 /// Separates answers for the client from refusals after which another node may accept the request.

@@ -84,6 +84,10 @@ impl Driver {
         // A voter whose directory the log names is known to be of this cluster, whatever it says.
         let mut answers = self.links.answers();
         answers.retain(|(id, _)| members.is_voter(*id) && members.directory(*id).is_none());
+        if self.identity.is_recorded_newcomer() {
+            // Another group of this host was added since: these refusals are from before that.
+            answers.retain(|(_, answer)| !matches!(answer, Answer::Refused(_)));
+        }
         if status.last == LogPosition::ZERO && self.bootstrap.began_empty {
             self.bootstrap.due = now.after(EMPTY_INTERVAL);
             return self.wait_for_cluster(now, members, &answers);

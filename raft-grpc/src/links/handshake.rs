@@ -58,7 +58,7 @@ pub(crate) struct Identity {
     changes: watch::Sender<()>,
     /// The groups that were to bootstrap, each with the node that adds it to a cluster instead.
     added_by: Mutex<BTreeMap<GroupId, NodeId>>,
-    /// The first caller whose log has another directory under this node's number.
+    /// The first refused caller whose cluster has another node with this node's number.
     pub(crate) displaced_by: OnceLock<NodeId>,
 }
 
@@ -199,7 +199,9 @@ impl Identity {
             return Err(Refusal::Itself);
         }
         self.judge(&peer, Admission::admit).inspect_err(|why| {
-            if matches!(why, Refusal::Displaced(_)) {
+            let lists = |it: &GroupMembers| it.cluster.is_some() && it.membership.contains(self.id);
+            let is_listed = *why == Refusal::Stranger(id) && peer.greeting.groups.iter().any(lists);
+            if is_listed || matches!(why, Refusal::Displaced(_)) {
                 let _ = self.displaced_by.set(id); // The first one stays.
             }
         })?;
@@ -213,6 +215,12 @@ impl Identity {
             self.changes.send_replace(());
         }
         Ok(visit)
+    }
+
+    /// Whether this node has joined a cluster, and a log names its directory.
+    pub(crate) fn is_recorded_newcomer(&self) -> bool {
+        let admission = self.admission();
+        admission.has_joined() && admission.is_named()
     }
 
     fn is_unrecorded_newcomer(&self) -> bool {
@@ -232,6 +240,15 @@ impl Identity {
         let groups = groups.filter(|members| members.membership.is_some()).map(TryInto::try_into);
         let mut groups: Vec<GroupMembers> = groups.collect::<Result<_, _>>()?;
         groups.sort_by_key(|it| it.group);
+        // After a restart, an earlier release omits the cluster's id, which a successor has to show.
+        for (group, ours) in self.admission().groups() {
+            if let Ok(at) = groups.binary_search_by_key(&group, |it| it.group)
+                && ours.directory(id).is_some_and(|named| Some(named) != directory)
+                && groups[at].membership.directory(self.id) == self.directory()
+            {
+                groups[at].cluster = groups[at].cluster.or(ours.cluster());
+            }
+        }
         let named = groups.iter().filter(|it| it.membership.directory(id) == directory);
         let member_since = named.map(|it| it.index).max().unwrap_or_default();
         let process = Process { id, directory, life, member_since };

@@ -5,7 +5,7 @@ use tokio::time::{Instant, timeout};
 
 use crate::config::is_sound;
 use crate::links::connect::{KEEPALIVE_TIMEOUT, LinkError, open_peer_stream};
-use crate::links::handshake::{Identity, Refusal};
+use crate::links::handshake::{Identity, Refusal, Refused};
 use crate::orders::{Done, Edit, LeaderOrder, OrderError, Orders};
 
 /// Carries out an operator's request on this node, unless it takes another node for a member.
@@ -43,12 +43,14 @@ async fn check_member(
     };
     let limit = deadline.saturating_duration_since(Instant::now()) / 2;
     let called = timeout(limit, open_peer_stream(identity, id, address, KEEPALIVE_TIMEOUT)).await;
+    let passing = [Refusal::NoGroup, Refusal::NeverMet(identity.id)];
+    let is_passing = |refused: &Refused| passing.iter().any(|it| refused.is(it));
     let is_member = match called.unwrap_or(Err(LinkError::Silent)) {
         Ok((_, peer)) => recorded.is_none() || peer.process.directory == recorded,
         Err(LinkError::Refused(_)) => false,
         Err(why) => match why.refusal() {
-            Some(refused) => refused.is(&Refusal::Itself),
-            None => recorded.is_none() || known.as_ref() == Some(address),
+            Some(refused) if !is_passing(&refused) => refused.is(&Refusal::Itself),
+            _ => recorded.is_none() || known.as_ref() == Some(address),
         },
     };
     if is_member { Ok(()) } else { Err(OrderError::LostDirectory(id)) }

@@ -319,6 +319,35 @@ fn only_voter_with_state_ahead_of_damaged_log_goes_on_if_loss_is_accepted() {
     }
 }
 
+/// The intact part of the log says that the node is alone.
+#[test]
+fn first_node_of_grown_cluster_with_damaged_log_limps_even_if_loss_is_accepted() {
+    let mut cluster = Cluster::new(2);
+    let second = cluster.configs[1].id;
+    let there = cluster.configs[0].peers.remove(&second).unwrap();
+    cluster.configs[1].join = true;
+    let sums = [Sum::default(), Sum::default()];
+    let start = |cluster: &Cluster, n: usize| {
+        Running::start(cluster.configs[n].clone(), sums[n].clone()).unwrap()
+    };
+    let nodes = [start(&cluster, 0), start(&cluster, 1)];
+    let first = &nodes[0].handle;
+    cluster.block_on(add_100(first));
+    cluster.block_on(first.add_member(second, &there, MINUTE)).unwrap();
+    cluster.block_on(first.promote(second, MINUTE)).unwrap();
+    cluster.block_on(add_100(first));
+    nodes.iter().for_each(|node| cluster.block_on(node.handle.shutdown()));
+    drop(nodes);
+    let segment = crate::damage::segments(&cluster, 1).pop().unwrap();
+    let segment = std::fs::OpenOptions::new().write(true).open(segment).unwrap();
+    segment.write_all_at(&[0x55; 8 << 10], 32 << 10).unwrap();
+    cluster.configs[0].accept_data_loss = true;
+    let nodes = [start(&cluster, 0)];
+    let status = nodes[0].handle.status();
+    assert!(status.log.limping_until.is_some(), "{status:?}");
+    assert_eq!(status.raft.membership.voters(), [status.raft.id]);
+}
+
 /// Starts a node with each of these files, adds 100, and stops them when all have the sum and an id.
 fn run_with(cluster: &Cluster, files: &[Files]) -> Vec<Files> {
     let sums: Vec<Sum> = files.iter().copied().map(Sum::from).collect();

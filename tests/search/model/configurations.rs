@@ -131,9 +131,11 @@ fn replaced(model: &mut Model) -> Vec<u32> {
     let row = model.settle(&row, &[3]);
     let row =
         model.act(&row, 0, &Act::Change(members(&[1, 2, 3]).named(Some(before[0].1), before)));
-    let mut row = model.settle(&row, &[3]);
+    let row = model.settle(&row, &[3]);
+    let row = model.act(&row, 0, &Act::Change(members(&[1, 2])));
+    let mut row = model.settle(&row, &[2, 3]);
     let learning = members(&[1, 2]).with_learner(id(3)).expect("voters").named(None, after);
-    for target in [members(&[1, 2]), learning, members(&[1, 2, 3])] {
+    for target in [learning, members(&[1, 2, 3])] {
         row = model.act(&row, 0, &Act::Change(target));
         row = model.settle(&row, &[2]);
     }

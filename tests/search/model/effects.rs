@@ -149,7 +149,8 @@ fn check_append_only(before: &Site, was: &Status, after: &Site, is: &Status) -> 
     }
     for peer in &was.peers {
         let now = is.peers.iter().find(|now| now.id == peer.id);
-        if now.is_some_and(|now| now.match_index < peer.match_index) {
+        let is_replaced = was.membership.directory(peer.id) != is.membership.directory(peer.id);
+        if !is_replaced && now.is_some_and(|now| now.match_index < peer.match_index) {
             return Err(format!("the match index of {} fell at {}", peer.id, is.id));
         }
     }

@@ -15,7 +15,7 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 
 use super::export::choice;
 use super::scores::check_season;
-use super::writing::{Writing, problem_of};
+use super::writing::{Writing, problem_of, unrecorded};
 use crate::edge::body::{Request, Response};
 use crate::rest::openapi::Document;
 use crate::rest::params::Params;
@@ -149,7 +149,7 @@ pub(super) async fn import(api: Arc<Api>, request: Request) -> Result<Response, 
     }
     let RefusedRows { count, listed } = bad.and(refused);
     let imported = Imported { counted, refused: count, rows: listed };
-    Ok(last.map_or_else(|| json_response(&imported), |last| last.answer(&imported)))
+    Ok(last.map_or_else(|| unrecorded(json_response(&imported)), |last| last.answer(&imported)))
 }
 
 /// A slot for an import, until it is dropped.

@@ -13,7 +13,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::writing::{Writing, problem_of};
+use super::writing::{Writing, problem_of, unrecorded};
 use crate::edge::body::{Request, Response};
 use crate::rest::openapi::Document;
 use crate::rest::params::Params;
@@ -263,7 +263,7 @@ async fn submit_several(
     let scores: Vec<_> = rows.iter().flatten().map(Sent::submission).collect();
     if scores.is_empty() {
         let results = rows.iter().filter_map(|row| row.as_ref().err()).map(Unfit::result);
-        return Ok(json(&Told::Several(Results { results: results.collect() })));
+        return Ok(unrecorded(json(&Told::Several(Results { results: results.collect() }))));
     }
     let decided =
         writing.propose(api, &Change::Submit { board: board.as_str(), season, scores }).await?;

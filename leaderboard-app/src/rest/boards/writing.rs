@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::HeaderMap;
+use http::{HeaderMap, HeaderValue};
 use leaderboard_app_state::idempotency::IdempotencyKey;
 use leaderboard_app_state::log::change::Change;
 use leaderboard_app_state::log::condition::Condition;
@@ -14,6 +14,7 @@ use serde::Serialize;
 use xxhash_rust::xxh3::xxh3_128_with_seed;
 
 use crate::edge::body::{Body, Request, Response};
+use crate::edge::headers::IDEMPOTENCY_RECORDED;
 use crate::rest::params::Params;
 use crate::rest::problem::{Code, Problem};
 use crate::rest::request::{self, Deadline, Media};
@@ -294,4 +295,11 @@ pub(super) fn problem_of(refusal: Outcome, board: &BoardId) -> Problem {
         }
     };
     Problem::refused(code, detail)
+}
+
+/// Marks an answer that refuses every row without an entry in the log: a copy of the request may
+/// have found other names acceptable.
+pub(super) fn unrecorded(mut answer: Response) -> Response {
+    answer.headers_mut().insert(IDEMPOTENCY_RECORDED, HeaderValue::from_static("false"));
+    answer
 }

@@ -221,3 +221,15 @@ fn a_second_process_of_the_same_node_waits_until_the_first_is_gone() {
     drop(streams);
     assert_eq!(hear(&two, &on_a_copy), Ok(()));
 }
+
+/// Node 2 was away while node 3 was replaced by a node of an earlier release, which has restarted.
+#[test]
+fn successor_without_a_cluster_id_gets_that_of_the_log_that_names_this_node() {
+    let [one, two, old] = [1, 2, 3].map(|number| identity("c", number));
+    let new = other_directory(3);
+    commit(&two, 2, &named(&[&one, &two, &old]));
+    commit(&new, 9, &named(&[&one, &two, &new]));
+    let mut hello = new.hello(id(2));
+    hello.membership.as_mut().unwrap().cluster.clear();
+    assert_eq!(two.check_hello(&hello).unwrap().peer.origin(GROUP).cluster, one.directory());
+}

@@ -245,3 +245,20 @@ fn empty_node_beside_restored_ones_waits_to_be_replaced() {
     add(&cluster, 3, 3);
     assert_eq!(cluster.agreed_state().0, 5);
 }
+
+#[test]
+fn node_that_has_bootstrapped_alone_stops_when_a_cluster_adds_it() {
+    let mut cluster = super::grown();
+    cluster.kill(1);
+    super::order(&cluster, async |leader| leader.remove_member(id(1), PATIENCE).await);
+    // At another address, so that no call for the former member reaches it.
+    wipe(&cluster, 1);
+    let there = address();
+    (cluster.configs[0].listen, cluster.configs[0].peers) =
+        (there, [(id(1), there.to_string())].into());
+    cluster.start(1);
+    count(&cluster, 1, 1);
+    let via = cluster.handle(2);
+    cluster.block_on(via.add_member(id(1), &there.to_string(), PATIENCE)).expect("a learner");
+    assert_stops(&mut cluster, 1, |end| matches!(end, Fatal::LostDirectory { .. }));
+}
