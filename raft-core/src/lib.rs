@@ -419,9 +419,9 @@
 //! votes until its log names its own directory: earlier entries with its number may mean the member
 //! before it.
 //!
-//! [`Admission`] applies that rule to connections: a transport exchanges greetings first, and
-//! carries no messages of a node that has lost its directory, was replaced, or belongs to another
-//! cluster.
+//! [`Node::receive`] applies that rule where votes, acknowledgements and read confirmations are
+//! counted, and ignores messages of another cluster. [`Admission`] decides which nodes may connect
+//! at all.
 //!
 //! ## Fates
 //!

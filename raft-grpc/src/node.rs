@@ -193,7 +193,7 @@ impl Recovered {
     }
 
     /// From now on this log's members decide which nodes may connect, and which are called.
-    fn enter(&self, network: &Network) {
+    fn enter(&self, config: &NodeConfig, network: &Network) -> Bootstrap {
         network.identity.update(|admission| {
             admission.enter(self.group, self.configurations.clone(), self.is_empty);
             if self.joined {
@@ -201,6 +201,7 @@ impl Recovered {
             }
         });
         network.links.follow(self.group, newest(&self.configurations));
+        Bootstrap::new(config.founding_patience, self.clock.now(), self.is_empty, self.joined)
     }
 
     pub(crate) async fn start_stages<S: StateMachine>(
@@ -221,9 +222,7 @@ impl Recovered {
         network: &Arc<Network>,
         is_alone: bool,
     ) -> (RaftHandle<S>, NodeTask) {
-        self.enter(network);
-        let (patience, now) = (config.founding_patience, self.clock.now());
-        let bootstrap = Bootstrap::new(patience, now, self.is_empty, self.joined);
+        let bootstrap = self.enter(config, network);
         let Self {
             group, stop_tokens, clock, senders, inbox, applied, wal, mut node, lost, ..
         } = self;

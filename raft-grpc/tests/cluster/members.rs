@@ -227,7 +227,7 @@ fn a_snapshot_is_cut_when_asked_for() {
 fn a_voter_that_lost_its_directory_is_not_let_in_until_it_is_added_anew() {
     let mut cluster = Cluster::started(3);
     cluster.propose(1, 1).expect("nothing is broken");
-    cluster.leader();
+    cluster.until_named();
     let wiped = cluster.follower();
     cluster.kill(wiped);
     let at = leader(&cluster);

@@ -270,12 +270,17 @@ impl Cluster {
         })
     }
 
-    /// Waits until the log of every running node has the cluster's id, a moment after the first
-    /// election. Before that, nodes cannot tell it from another one of the same name.
+    /// Waits until the log of every running node has the cluster's id and the directories of these
+    /// nodes, a moment after the first election. Before that, nodes cannot tell it from another one of the same name.
     pub fn until_named(&self) {
         let is_named = |number| {
             let status = self.handle(number).status().raft;
+            let lacks = |&number: &usize| {
+                status.membership.contains(id(number))
+                    && status.membership.directory(id(number)).is_none()
+            };
             status.membership.cluster().is_some()
+                && !self.running().iter().any(lacks)
                 && status.commit.min(status.durable) >= status.membership_index
         };
         wait_for("the cluster's id", || self.running().into_iter().all(is_named).then_some(()));

@@ -96,7 +96,10 @@ impl Life<'_> {
     /// Cuts the power, opens the log again, and checks its state.
     fn start_again(&mut self) {
         self.disk.crash();
-        let opened = open(self.disk, self.config).unwrap_or_else(|error| panic!("later: {error}"));
+        // A log that has become blank would take other members from the configuration.
+        let mut config = self.config.clone();
+        config.membership = self.restored.base.membership.clone();
+        let opened = open(self.disk, &config).unwrap_or_else(|error| panic!("later: {error}"));
         assert!(!opened.report.limping, "{:?}: repaired once", opened.report);
         assert_eq!((opened.report.torn_bytes, opened.report.damage), (0, None));
         let Restored { base, entries, .. } = &opened.restored;

@@ -160,10 +160,6 @@ fn node_that_began_alone_stops_if_it_bootstraps_again() {
 fn wiped_majority_that_has_bootstrapped_stops_when_a_survivor_returns() {
     let mut cluster = Cluster::started(3);
     count(&cluster, 1, 10);
-    wait_for("all to be named", || {
-        let members = cluster.handle(1).status().raft.membership;
-        (1..=3).all(|number| members.directory(id(number)).is_some()).then_some(())
-    });
     cluster.until_named();
     (1..=3).for_each(|number| cluster.kill(number));
     for number in 2..=3 {
@@ -184,7 +180,6 @@ fn founder_that_another_cluster_calls_still_bootstraps() {
     let [mut old, mut new] = two_clusters();
     (1..=3).for_each(|number| old.start(number));
     count(&old, 1, 10);
-    wait_for("node 3 to be named", || old.handle(1).status().raft.membership.directory(id(3)));
     old.until_named();
     old.kill(3);
     let taken = old.configs[2].listen;

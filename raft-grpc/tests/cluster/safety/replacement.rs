@@ -19,6 +19,7 @@ fn a_node_without_its_disk_is_kept_out(by_one_that_had_a_snapshot: bool) {
     }
     (1..=3).for_each(|number| cluster.start(number));
     count(&cluster, 1, 100);
+    cluster.until_named();
     let behind = cluster.follower();
     cluster.kill(behind);
     let at = cluster.leader();

@@ -59,7 +59,6 @@ fn returned_machine_does_not_keep_its_successor_from_a_member_that_was_away() {
     cluster.configs.iter_mut().for_each(|it| it.advertise = Some(it.listen.to_string()));
     (1..=5).for_each(|number| cluster.start(number));
     count(&cluster, 1, 10);
-    wait_for("node 3 to be named", || cluster.handle(1).status().raft.membership.directory(id(3)));
     cluster.until_named();
     [1, 3].into_iter().for_each(|number| cluster.kill(number));
     order(&cluster, async |leader| leader.remove_member(id(3), PATIENCE).await);
@@ -80,10 +79,7 @@ fn add_member_says_yes_only_for_the_member() {
     let mut cluster = Cluster::started(3);
     count(&cluster, 1, 1);
     let via = cluster.handle(1);
-    wait_for("all to be named", || {
-        let members = via.status().raft.membership;
-        (1..=3).all(|number| members.directory(id(number)).is_some()).then_some(())
-    });
+    cluster.until_named();
     for number in 1..=3 {
         let mut other = cluster.configs[number - 1].clone();
         let known = other.listen;
