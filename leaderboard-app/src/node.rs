@@ -128,7 +128,8 @@ pub struct Node {
 }
 
 /// Starts what a node does beside answering requests, until it stops.
-fn begin_duties(api: &Arc<Api>, data_dir: PathBuf) {
+fn begin_duties(api: &Arc<Api>, data_dir: PathBuf, addresses: joining::Addresses) {
+    tokio::spawn(joining::run(api.raft.watch_status(), addresses));
     let stopping = || api.stopping.subscribe();
     tokio::spawn(api.disk.clone().watch(data_dir, stopping()));
     let (erasing, until) = (Arc::clone(api), stopping());
@@ -161,20 +162,18 @@ impl Node {
         let given = settings.advertise_http.or_else(|| http_peers.remove(&node));
         let own = given.or_else(|| note::http_for_others(&raft, address));
         // The other nodes need the scheme to connect to this address.
-        let with_scheme = |own: String| match guard.scheme() {
+        let own = own.map(|own| match guard.scheme() {
             "https" if !own.contains("://") => format!("https://{own}"),
             _ => own,
-        };
-        let own = own.map(with_scheme);
+        });
         if raft.note.is_empty() {
             raft.note = own.as_deref().map(note::of_http).unwrap_or_default();
         }
         raft.note = note::with_commands(&raft.note);
-        let own_raft = raft.advertise.clone().or_else(|| raft.peers.get(&node).cloned());
-        http_peers.extend(own.clone().map(|own| (node, own)));
+        let joining = joining::Addresses::of(&raft, own.clone());
+        http_peers.extend(own.map(|own| (node, own)));
         let (request_timeout, data_dir) = (raft.request_timeout, raft.data_dir.clone());
         let (raft, life) = raft_grpc::start(raft, Leaderboard::default()).await?;
-        tokio::spawn(joining::run(raft.watch_status(), own_raft, own));
         let stopping = watch::Sender::new(false);
         let streams = Streams::new(raft.clone(), stopping.subscribe(), connections_max);
         let api = Arc::new(Api {
@@ -193,7 +192,7 @@ impl Node {
             cluster_id: OnceLock::new(),
             erasure: Erasure::new(raft.clone()),
         });
-        begin_duties(&api, data_dir);
+        begin_duties(&api, data_dir, joining);
         let (stop_serving, stop) = oneshot::channel();
         let stop = async move {
             // If the sender is dropped, the node keeps running, as documented.

@@ -95,6 +95,7 @@ fn welcome(bytes: &[u8]) {
                 Refusal::Malformed(_)
                     | Refusal::Version { .. }
                     | Refusal::Wiped(_)
+                    | Refusal::Replaced(_)
                     | Refusal::Displaced(_)
                     | Refusal::OtherFounders { .. }
                     | Refusal::MustJoin(_)

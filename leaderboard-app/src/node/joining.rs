@@ -1,16 +1,27 @@
 //! Logs the commands that add a node which waits to be added.
 
-use raft_grpc::{Joining, NodeId, NodeStatus};
+use raft_grpc::{Joining, NodeConfig, NodeId, NodeStatus};
 use tokio::sync::watch;
 
-/// Logs the commands whenever they change, until the node has a log or stops. `raft` and `http` are
-/// the node's addresses, as far as it knows them.
+/// The addresses of this node, or placeholders for those that it does not know.
+pub(super) struct Addresses {
+    raft: String,
+    http: String,
+}
+
+impl Addresses {
+    pub(super) fn of(config: &NodeConfig, http: Option<String>) -> Self {
+        let raft = config.advertise.as_ref().or(config.peers.get(&config.id));
+        let raft = raft.map_or("RAFT", String::as_str).to_owned();
+        Self { raft, http: http.unwrap_or_else(|| "HTTP".to_owned()) }
+    }
+}
+
+/// Logs the commands whenever they change, until the node has a log or stops.
 pub(super) async fn run(
     mut status: watch::Receiver<NodeStatus>,
-    raft: Option<String>,
-    http: Option<String>,
+    Addresses { raft, http }: Addresses,
 ) {
-    let (raft, http) = (raft.as_deref().unwrap_or("RAFT"), http.as_deref().unwrap_or("HTTP"));
     let mut told = None;
     loop {
         let (id, joining) = {
@@ -21,7 +32,7 @@ pub(super) async fn run(
             (status.raft.id, status.joining)
         };
         if let Some(why) = joining.filter(|_| joining != told) {
-            tracing::warn!(node = id.get(), "{}", advice(why, id, raft, http));
+            tracing::warn!(node = id.get(), "{}", advice(why, id, &raft, &http));
         }
         told = joining;
         if status.changed().await.is_err() {
@@ -34,8 +45,8 @@ fn advice(why: Joining, id: NodeId, raft: &str, http: &str) -> String {
     let (id, add) = (id.get(), format!("`leaderboard members add {} {raft} {http}`", id.get()));
     if why == Joining::Replacement {
         return format!(
-            "member {id} has another data directory than this node. Put that directory back, or replace the \
-             member: run `leaderboard members remove {id}`, then {add}"
+            "member {id} has another data directory than this node. Put that directory back, or restore \
+             this node from the same backup as its peers, or replace the member: run `leaderboard members remove {id}`, then {add}"
         );
     }
     format!("this node is not a member yet: run {add}")

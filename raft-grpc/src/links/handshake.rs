@@ -267,6 +267,9 @@ impl Identity {
             return Err(Refusal::NoGroup);
         }
         rule(&admission, greeting, self.last_met(process.id)).map_err(|why| {
+            if why == NotAdmitted::OtherDirectory && process.member_since.0 > 0 {
+                return Refusal::Replaced(process.id);
+            }
             Refusal::of(process.id, self.id, why, !admission.may_be(process.id, process.directory))
         })?;
         self.visitors.check(process)

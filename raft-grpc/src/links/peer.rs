@@ -298,7 +298,8 @@ impl Links {
     /// Whether the reachable nodes do not know this node as a member, or no longer.
     pub(crate) fn is_called_a_stranger(&self) -> bool {
         let (links, own) = (self.links(), self.identity.id);
-        let excludes = |it: &Refused| it.is(&Refusal::Stranger(own)) || it.is(&Refusal::Wiped(own));
+        let excludes =
+            |it: &Refused| it.is(&Refusal::Stranger(own)) || it.is(&Refusal::Replaced(own));
         let calls = |link: &Link| link.state.refusal().as_ref().is_some_and(excludes);
         links.values().any(calls) && !links.values().any(|link| *link.state.connected.borrow())
     }

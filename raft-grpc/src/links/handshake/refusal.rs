@@ -53,6 +53,8 @@ pub(crate) enum Refusal {
     Stranger(NodeId),
     /// The caller is a member that has lost its data directory, and with it its votes and its log.
     Wiped(NodeId),
+    /// The same for a caller whose own log names its directory.
+    Replaced(NodeId),
     /// The caller's log has another directory under the number of this node.
     Displaced(NodeId),
     /// The caller is a member of another cluster with the same name.
@@ -141,6 +143,11 @@ impl fmt::Display for Refusal {
             Self::Displaced(id) => {
                 write!(f, "it knows {id} by another data directory than this node's")
             }
+            Self::Replaced(id) => write!(
+                f,
+                "the member {id} has another data directory: this one was replaced, or has founded a cluster of its own; \
+                 stop its process, and leave the member as it is"
+            ),
             Self::Itself => write!(f, "it has called itself"),
             Self::NoGroup => write!(f, "no group runs on this node yet"),
             Self::OtherCluster { theirs, ours, .. } => write!(
@@ -191,6 +198,7 @@ impl From<&Refusal> for Status {
             | Refusal::OtherFounders { .. }
             | Refusal::MustJoin(_)
             | Refusal::NeverMet(_)
+            | Refusal::Replaced(_)
             | Refusal::Displaced(_)
             | Refusal::Itself
             | Refusal::NoGroup
@@ -204,7 +212,10 @@ impl From<&Refusal> for Status {
         if refusal.ends_founder() {
             metadata.insert(ENDS_FOUNDER, MetadataValue::from_static("yes"));
         }
-        if matches!(refusal, Refusal::OtherCluster { other_directory: true, .. }) {
+        if matches!(
+            refusal,
+            Refusal::Replaced(_) | Refusal::OtherCluster { other_directory: true, .. }
+        ) {
             metadata.insert(OTHER_DIRECTORY, MetadataValue::from_static("yes"));
         }
         Self::with_metadata(code, format!("{REFUSED}{refusal}"), metadata)

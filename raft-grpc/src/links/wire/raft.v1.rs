@@ -21,8 +21,8 @@ pub struct Hello {
     /// The nodes that the caller knows, with their addresses.
     #[prost(message, repeated, tag = "6")]
     pub members: ::prost::alloc::vec::Vec<Member>,
-    /// The members of the cluster as of the last entry of the caller's log, and the index of the entry that
-    /// made them members: the callee's log may be shorter.
+    /// The members of the cluster as of the last entry of the caller's log, and the index as in
+    /// GroupMembers: the callee's log may be shorter.
     #[prost(message, optional, tag = "7")]
     pub membership: ::core::option::Option<Membership>,
     #[prost(uint64, tag = "8")]
@@ -47,7 +47,8 @@ pub struct GroupMembers {
     pub group: u64,
     #[prost(message, optional, tag = "2")]
     pub membership: ::core::option::Option<Membership>,
-    /// The index of the entry that made them members.
+    /// The index of the first entry since which the log names the sender's directory; else that of the entry
+    /// that made them members.
     #[prost(uint64, tag = "3")]
     pub membership_index: u64,
     /// The log has no entry, and never had one.
@@ -1329,4 +1330,4 @@ pub mod raft_server {
 }
 /// The CRC-32C of `proto/raft.proto`.
 #[cfg(test)]
-pub(crate) const CHECKSUM: u32 = 2041617487;
+pub(crate) const CHECKSUM: u32 = 878956887;
