@@ -84,10 +84,6 @@ impl Driver {
         // A voter whose directory the log names is known to be of this cluster, whatever it says.
         let mut answers = self.links.answers();
         answers.retain(|(id, _)| members.is_voter(*id) && members.directory(*id).is_none());
-        if self.identity.is_recorded_newcomer() {
-            // Another group of this host was added since: these refusals are from before that.
-            answers.retain(|(_, answer)| !matches!(answer, Answer::Refused(_)));
-        }
         if status.last == LogPosition::ZERO && self.bootstrap.began_empty {
             self.bootstrap.due = now.after(EMPTY_INTERVAL);
             return self.wait_for_cluster(now, members, &answers);
@@ -96,7 +92,9 @@ impl Driver {
         self.publisher.set_joining(None);
         self.node.campaign_from(now);
         let is_unnamed = |id: &NodeId| members.directory(*id).is_none();
-        if self.bootstrap.joined || !members.voters().iter().any(is_unnamed) {
+        // If another group of this host was added, refusals may be from before that.
+        let is_member = self.bootstrap.joined || self.identity.is_recorded_newcomer();
+        if is_member || !members.voters().iter().any(is_unnamed) {
             self.bootstrap.due = Moment::FAR_FUTURE;
             return Ok(());
         }

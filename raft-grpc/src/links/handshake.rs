@@ -200,7 +200,12 @@ impl Identity {
         }
         self.judge(&peer, Admission::admit).inspect_err(|why| {
             let lists = |it: &GroupMembers| it.cluster.is_some() && it.membership.contains(self.id);
-            let is_listed = *why == Refusal::Stranger(id) && peer.greeting.groups.iter().any(lists);
+            // A removed member knows this node by its directory.
+            let knows = |it: &GroupMembers| it.membership.directory(self.id) == self.directory();
+            let groups = &peer.greeting.groups;
+            let is_listed = *why == Refusal::Stranger(id)
+                && groups.iter().any(lists)
+                && !groups.iter().any(knows);
             if is_listed || matches!(why, Refusal::Displaced(_)) {
                 let _ = self.displaced_by.set(id); // The first one stays.
             }

@@ -168,6 +168,8 @@ async fn stream_of_removed_node_ends_after_the_farewell() {
     two.on_committed(GROUP, LogIndex(5));
     let again = two.name(&named(&[&one, &two]).with_learner(id(3)).unwrap(), None);
     assert_eq!(again.directory(id(3)), None, "a new member with its number is another node");
+    commit(&three, 2, &named(&[&one, &two, &three]));
+    assert_eq!((hear(&two, &three), two.displaced_by.get()), (Err(Refusal::Stranger(id(3))), None));
     let begin = tokio::time::Instant::now();
     assert_eq!((refused.await, begin.elapsed()), (Refusal::Stranger(id(3)), FAREWELL));
 }
