@@ -8,7 +8,7 @@
 use raft_core::{Entry, LogIndex, LogPosition, Node, Payload};
 use raft_state_machine::AppliedEntry;
 
-/// What a node still has in memory after its log files went missing, besides its state: see
+/// The log tail that a node keeps in memory after its log files went missing: see
 /// [`RaftHandle::missing_log`](crate::RaftHandle::missing_log).
 #[derive(Clone, Debug)]
 #[non_exhaustive]

@@ -11,7 +11,7 @@ use crate::edge::headers::RAFT_CLUSTER;
 /// Why a node is not used.
 pub(super) const FOREIGN: &str = "it belongs to another cluster";
 
-/// What a node has last said about its cluster.
+/// The cluster id that a node has last reported.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) enum Claim {
     /// It has not been asked yet.

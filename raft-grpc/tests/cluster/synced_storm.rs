@@ -35,7 +35,7 @@ struct Files {
     unsynced: Vec<State>,
 }
 
-/// What the nodes and the clients have seen.
+/// The observations of the nodes and the clients.
 #[derive(Default)]
 struct Seen {
     /// The digest after each command.
