@@ -15,17 +15,34 @@ use raft_core::{
 
 use crate::error::Unknown;
 use crate::inbox::pending::Failure;
+use crate::links::address_book::AddressBook;
 use crate::links::convert::{
     answer_from_wire, answer_to_wire, incarnation_to_wire, order_from_wire,
     order_outcome_from_wire, order_outcome_to_wire, order_to_wire,
 };
-use crate::links::handshake::{Identity, Process, Refusal, identity_of};
+use crate::links::handshake::{Identity, Process, Refusal};
 use crate::links::wire;
+use crate::security::Security;
 
 const SEED: u64 = 1;
 
 fn id(number: u64) -> NodeId {
     NodeId::new(number).expect("numbers from 1")
+}
+
+/// Creates a node without a directory, whose log has these voters as of this index.
+pub(crate) fn identity_of(cluster: &str, this: u64, voters: &[u64], index: u64) -> Identity {
+    use raft_core::{Contact, LogIndex};
+    let nowhere = std::path::Path::new("there-is-no-such-directory");
+    let own = Contact { address: format!("own:{this}"), ..Contact::default() };
+    let book = AddressBook::open(nowhere, id(this), own, &[].into(), Some(1));
+    let members = Membership::new(voters.iter().map(|&number| id(number)));
+    let members = vec![(LogIndex(index), members.expect("some voters"))];
+    let incarnation = u128::from(this) << 90;
+    let (cluster, security) = (cluster.into(), Security::Plaintext);
+    let identity = Identity::new(cluster, id(this), incarnation, book, security);
+    identity.update(|admission| admission.enter(GroupId(0), members, index == 0));
+    identity
 }
 
 /// Tests one input. The first byte selects how the other bytes are decoded.

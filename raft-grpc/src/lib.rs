@@ -130,6 +130,7 @@ mod missing_log;
 mod node;
 mod orders;
 mod queue;
+mod random;
 mod requests;
 mod rescue;
 mod saved_state;

@@ -3,7 +3,9 @@
 
 use std::time::Duration;
 
-use raft_core::{Envelope, Founding, Instant as Moment, LogPosition, Membership, Message, NodeId};
+use raft_core::{
+    Admission, Envelope, Founding, Instant as Moment, LogPosition, Membership, Message, NodeId,
+};
 
 use super::Driver;
 use crate::error::Fatal;
@@ -59,7 +61,8 @@ impl Driver {
     /// before the node gets any input: the log must not have an entry of that cluster before.
     pub(super) fn join_if_added(&mut self) -> Result<(), Fatal> {
         let may_join = self.bootstrap.began_empty && !self.bootstrap.joined;
-        let Some(by) = may_join.then(|| self.identity.added_by(self.group)).flatten() else {
+        let Some(by) = may_join.then(|| self.identity.added_by().remove(&self.group)).flatten()
+        else {
             return Ok(());
         };
         if self.node.status().last > LogPosition::ZERO {
@@ -93,7 +96,8 @@ impl Driver {
         self.node.campaign_from(now);
         let is_unnamed = |id: &NodeId| members.directory(*id).is_none();
         // If another group of this host was added, refusals may be from before that.
-        let is_member = self.bootstrap.joined || self.identity.is_recorded_newcomer();
+        let was_added = |it: &Admission| it.has_joined() && it.is_named();
+        let is_member = self.bootstrap.joined || was_added(&self.identity.admission());
         if is_member || !members.voters().iter().any(is_unnamed) {
             self.bootstrap.due = Moment::FAR_FUTURE;
             return Ok(());

@@ -10,10 +10,11 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Status, Streaming};
 
-use crate::links::handshake::{Identity, Peer, Refusal, Refused, random, refusal_in};
+use crate::links::handshake::{Identity, Peer, Refusal, Refused, refusal_in};
 use crate::links::transport::Connector;
 use crate::links::wire;
 use crate::links::wire::raft_client::RaftClient;
+use crate::random::random;
 
 /// The largest message that either side decodes. A frame is full when it has reached
 /// [`FRAME_BYTES_TARGET`], so it holds at most that much and one more AppendEntries of raft-core's

@@ -10,9 +10,9 @@ use std::fmt;
 
 use bytes::Bytes;
 use raft_core::{
-    AppendOutcome, Ballot, BallotKind, DirectoryId, Entry, Envelope, GroupId, Incarnation, LogBase,
-    LogIndex, LogPosition, Membership, Message, NodeId, Payload, QuestionId, Round, Snapshot,
-    SnapshotId, Term, Timestamp,
+    AppendOutcome, Ballot, BallotKind, DirectoryId, Entry, Envelope, GroupId, GroupMembers,
+    Incarnation, LogBase, LogIndex, LogPosition, Membership, Message, NodeId, Payload, QuestionId,
+    Round, Snapshot, SnapshotId, Term, Timestamp,
 };
 
 use crate::inbox::packing::pack;
@@ -346,6 +346,30 @@ impl TryFrom<wire::Entry> for Entry {
             timestamp: Timestamp(timestamp),
             payload,
         })
+    }
+}
+
+impl From<GroupMembers> for wire::GroupMembers {
+    fn from(members: GroupMembers) -> Self {
+        let GroupMembers { group, membership, index, cluster, is_empty } = members;
+        let mut membership = wire::Membership::from(membership);
+        // Only a committed name identifies a cluster.
+        membership.cluster = cluster.map(|it| incarnation_to_wire(it.get())).unwrap_or_default();
+        let membership = Some(membership);
+        Self { group: group.0, membership, membership_index: index.0, is_empty }
+    }
+}
+
+impl TryFrom<wire::GroupMembers> for GroupMembers {
+    type Error = Malformed;
+
+    fn try_from(members: wire::GroupMembers) -> Result<Self, Malformed> {
+        let wire::GroupMembers { group, membership, membership_index, is_empty } = members;
+        let membership = membership.ok_or(Malformed::Missing("GroupMembers.membership"))?;
+        let (group, index) = (GroupId(group), LogIndex(membership_index));
+        let membership = Membership::try_from(membership)?;
+        let cluster = membership.cluster();
+        Ok(Self { group, membership, index, cluster, is_empty })
     }
 }
 

@@ -2,8 +2,7 @@
 //! before anything that it sends can change any state.
 
 use std::collections::BTreeMap;
-use std::hash::{BuildHasher as _, RandomState};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
 use raft_core::{
@@ -14,6 +13,7 @@ use tokio::sync::watch;
 use crate::links::address_book::AddressBook;
 use crate::links::convert::{incarnation, incarnation_to_wire, node};
 use crate::links::wire;
+use crate::random::random;
 use crate::security::{CertificateNames, Security};
 
 mod members;
@@ -23,17 +23,8 @@ mod visitors;
 pub(crate) use refusal::{Refusal, Refused, refusal_in};
 pub(crate) use visitors::{Process, Visit, Visitors};
 
-/// The newest version of `proto/raft.proto` that this program supports.
+/// The version of `proto/raft.proto`. A later one must support this too, for rolling upgrades.
 const PROTOCOL_VERSION: u32 = 1;
-
-/// The oldest supported version. A node must support the version before its own, so that nodes can
-/// be upgraded one by one.
-const OLDEST_PROTOCOL_VERSION: u32 = 1;
-
-const _: () = assert!(
-    OLDEST_PROTOCOL_VERSION == PROTOCOL_VERSION,
-    "with two versions the one of a conversation must reach whoever encodes in it"
-);
 
 /// How long a removed node keeps its streams. A leader that was removed asks another node to take
 /// over, and that message may arrive after the removal is committed here.
@@ -122,7 +113,7 @@ impl Identity {
             members: self.book.to_wire(),
             membership: first.membership,
             membership_index: first.membership_index,
-            oldest_protocol_version: OLDEST_PROTOCOL_VERSION,
+            oldest_protocol_version: PROTOCOL_VERSION,
             groups,
             life: self.life,
             is_empty: first.is_empty,
@@ -142,8 +133,7 @@ impl Identity {
     }
 
     fn groups_to_wire(&self) -> Vec<wire::GroupMembers> {
-        let greeting = self.admission().greeting(self.directory());
-        greeting.groups.into_iter().map(Into::into).collect()
+        self.admission().greeting(self.directory()).groups.into_iter().map(Into::into).collect()
     }
 
     /// Checks that the caller's certificate has the name of the node that it claims to be. `names`
@@ -156,19 +146,14 @@ impl Identity {
     ) -> Result<(), Refusal> {
         let Security::Tls(rotation) = &self.security else { return Ok(()) };
         let needed = rotation.name_of(node(hello.from, "Hello.from")?);
-        match names {
-            Some(names) if names.contain(&needed) => Ok(()),
-            names => {
-                let names = names.cloned().unwrap_or_default();
-                Err(Refusal::Certificate { names, needed })
-            }
-        }
+        let names = names.cloned().unwrap_or_default();
+        if names.contain(&needed) { Ok(()) } else { Err(Refusal::Certificate { names, needed }) }
     }
 
     /// Checks the protocol version. Call this first, because the version determines the meaning of
     /// the other fields.
     pub(crate) fn check_version(hello: &wire::Hello) -> Result<(), Refusal> {
-        common_version(hello.oldest_protocol_version, hello.protocol_version).map(drop)
+        check_versions(hello.oldest_protocol_version, hello.protocol_version)
     }
 
     /// Accepts or refuses a caller by its `Hello`. [`check_certificate`](Self::check_certificate)
@@ -176,15 +161,12 @@ impl Identity {
     pub(crate) fn check_hello(&self, hello: &wire::Hello) -> Result<Visit, Refusal> {
         Self::check_version(hello)?;
         if hello.cluster != self.cluster {
-            return Err(Refusal::Cluster {
-                theirs: hello.cluster.clone(),
-                ours: self.cluster.clone(),
-            });
+            let (theirs, ours) = (hello.cluster.clone(), self.cluster.clone());
+            return Err(Refusal::Cluster { theirs, ours });
         }
         let meant = node(hello.to, "Hello.to")?;
         if meant != self.id {
-            let this = self.id;
-            return Err(Refusal::Target { meant, this });
+            return Err(Refusal::Target { meant, this: self.id });
         }
         let id = node(hello.from, "Hello.from")?;
         let first = wire::GroupMembers {
@@ -211,7 +193,7 @@ impl Identity {
             }
         })?;
         // The log of an older program cannot record this node's directory, which it needs to vote.
-        if hello.life == 0 && self.is_unrecorded_newcomer() {
+        if hello.life == 0 && self.admission().has_joined() && !self.admission().is_named() {
             return Err(Refusal::Older(id));
         }
         let (visit, replaces) = Visitors::enter(&self.visitors, peer)?;
@@ -220,17 +202,6 @@ impl Identity {
             self.changes.send_replace(());
         }
         Ok(visit)
-    }
-
-    /// Whether this node has joined a cluster, and a log names its directory.
-    pub(crate) fn is_recorded_newcomer(&self) -> bool {
-        let admission = self.admission();
-        admission.has_joined() && admission.is_named()
-    }
-
-    fn is_unrecorded_newcomer(&self) -> bool {
-        let admission = self.admission();
-        admission.has_joined() && !admission.is_named()
     }
 
     /// Converts what the other node said about itself.
@@ -312,17 +283,13 @@ impl Identity {
         for GroupMembers { group, .. } in greeting.groups.iter().filter(adds) {
             if admission.is_founder_of(*group) {
                 admission.mark_joined(*group);
-                self.added_by
-                    .lock()
-                    .unwrap_or_else(PoisonError::into_inner)
-                    .insert(*group, greeting.from);
+                self.added_by().insert(*group, greeting.from);
             }
         }
     }
 
-    /// Takes the node that has added this group to a cluster since the last call.
-    pub(crate) fn added_by(&self, group: GroupId) -> Option<NodeId> {
-        self.added_by.lock().unwrap_or_else(PoisonError::into_inner).remove(&group)
+    pub(crate) fn added_by(&self) -> MutexGuard<'_, BTreeMap<GroupId, NodeId>> {
+        self.added_by.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Checks that the node that answered is the one that this node called.
@@ -332,8 +299,7 @@ impl Identity {
         meant: NodeId,
     ) -> Result<Peer, Refusal> {
         let welcome = welcome.ok_or(Refusal::NoGreeting)?;
-        let version = welcome.protocol_version.max(1);
-        common_version(version, version)?;
+        check_versions(0, welcome.protocol_version.max(1))?;
         let this = node(welcome.node, "Welcome.node")?;
         if this != meant {
             return Err(Refusal::Target { meant, this });
@@ -346,38 +312,11 @@ impl Identity {
     }
 }
 
-/// The newest version that both nodes support. An `oldest` of 0 means that the other node did not
-/// send it.
-fn common_version(oldest: u32, newest: u32) -> Result<u32, Refusal> {
+/// Checks that another node supports this node's version. An `oldest` of 0 was not sent.
+fn check_versions(oldest: u32, newest: u32) -> Result<(), Refusal> {
     let oldest = if oldest == 0 { newest } else { oldest };
-    let common = newest.min(PROTOCOL_VERSION);
-    if common < oldest.max(OLDEST_PROTOCOL_VERSION) {
-        return Err(Refusal::Version { oldest, newest });
-    }
-    Ok(common)
-}
-
-/// Creates a node without a directory, whose log has these voters as of this index.
-#[cfg(any(test, fuzzing))]
-pub(crate) fn identity_of(cluster: &str, this: u64, voters: &[u64], index: u64) -> Identity {
-    use raft_core::{Contact, LogIndex};
-    let id = |number| NodeId::new(number).expect("ids begin at 1");
-    let nowhere = std::path::Path::new("there-is-no-such-directory");
-    let own = Contact { address: format!("own:{this}"), ..Contact::default() };
-    let book = AddressBook::open(nowhere, id(this), own, &BTreeMap::new(), Some(1));
-    let members = raft_core::Membership::new(voters.iter().map(|&number| id(number)));
-    let members = vec![(LogIndex(index), members.expect("some voters"))];
-    let incarnation = u128::from(this) << 90;
-    let (cluster, security) = (cluster.into(), Security::Plaintext);
-    let identity = Identity::new(cluster, id(this), incarnation, book, security);
-    identity.update(|admission| admission.enter(GroupId(0), members, index == 0));
-    identity
-}
-
-/// A random number that others cannot guess: the standard library seeds its hash maps from the
-/// system.
-pub(crate) fn random() -> u64 {
-    RandomState::new().hash_one(0)
+    let is_common = (oldest..=newest).contains(&PROTOCOL_VERSION);
+    is_common.then_some(()).ok_or(Refusal::Version { oldest, newest })
 }
 
 #[cfg(test)]

@@ -3,10 +3,10 @@
 use std::fmt;
 
 use raft_core::{DirectoryId, Membership, NodeId, NotAdmitted};
-use tonic::metadata::{MetadataMap, MetadataValue};
+use tonic::metadata::MetadataValue;
 use tonic::{Code, Status};
 
-use super::{OLDEST_PROTOCOL_VERSION, PROTOCOL_VERSION};
+use super::PROTOCOL_VERSION;
 use crate::links::convert::Malformed;
 use crate::security::CertificateNames;
 
@@ -99,18 +99,6 @@ impl Refusal {
             _ => Self::Stranger(id),
         }
     }
-
-    /// Whether the caller must not bootstrap: a cluster without it exists, or the founders differ.
-    fn ends_founder(&self) -> bool {
-        matches!(
-            self,
-            Self::Stranger(_)
-                | Self::Wiped(_)
-                | Self::OtherCluster { .. }
-                | Self::OtherFounders { .. }
-                | Self::MustJoin(_)
-        )
-    }
 }
 
 impl fmt::Display for Refusal {
@@ -124,7 +112,7 @@ impl fmt::Display for Refusal {
             Self::Version { oldest, newest } => write!(
                 f,
                 "it speaks the protocol versions {oldest} to {newest}, this node \
-                 {OLDEST_PROTOCOL_VERSION} to {PROTOCOL_VERSION}; upgrade one version at a time"
+                 {PROTOCOL_VERSION} to {PROTOCOL_VERSION}; upgrade one version at a time"
             ),
             // A hostile name is shortened and escaped, so that it stays on one log line.
             Self::Cluster { theirs, ours } => {
@@ -189,36 +177,29 @@ impl From<Malformed> for Refusal {
 
 impl From<&Refusal> for Status {
     fn from(refusal: &Refusal) -> Self {
-        let code = match refusal {
-            Refusal::NoGreeting | Refusal::Malformed(_) => Code::InvalidArgument,
-            Refusal::Version { .. } => Code::Unimplemented,
-            Refusal::Target { .. }
-            | Refusal::SecondProcess(_)
-            | Refusal::Wiped(_)
-            | Refusal::OtherFounders { .. }
-            | Refusal::MustJoin(_)
-            | Refusal::NeverMet(_)
-            | Refusal::Replaced(_)
-            | Refusal::Displaced(_)
-            | Refusal::Itself
-            | Refusal::NoGroup
-            | Refusal::Older(_) => Code::FailedPrecondition,
-            Refusal::Certificate { .. } => Code::Unauthenticated,
-            Refusal::Cluster { .. } | Refusal::OtherCluster { .. } | Refusal::Stranger(_) => {
-                Code::PermissionDenied
+        use Code::{FailedPrecondition, PermissionDenied};
+        let (code, keys): (_, &[_]) = match refusal {
+            Refusal::NoGreeting | Refusal::Malformed(_) => (Code::InvalidArgument, &[]),
+            Refusal::Version { .. } => (Code::Unimplemented, &[]),
+            Refusal::Certificate { .. } => (Code::Unauthenticated, &[]),
+            Refusal::Cluster { .. } => (PermissionDenied, &[]),
+            Refusal::OtherCluster { other_directory: true, .. } => {
+                (PermissionDenied, &[ENDS_FOUNDER, OTHER_DIRECTORY])
             }
+            Refusal::OtherCluster { .. } | Refusal::Stranger(_) => {
+                (PermissionDenied, &[ENDS_FOUNDER])
+            }
+            Refusal::Wiped(_) | Refusal::OtherFounders { .. } | Refusal::MustJoin(_) => {
+                (FailedPrecondition, &[ENDS_FOUNDER])
+            }
+            Refusal::Replaced(_) => (FailedPrecondition, &[OTHER_DIRECTORY]),
+            _ => (FailedPrecondition, &[]),
         };
-        let mut metadata = MetadataMap::new();
-        if refusal.ends_founder() {
-            metadata.insert(ENDS_FOUNDER, MetadataValue::from_static("yes"));
+        let mut status = Self::new(code, format!("{REFUSED}{refusal}"));
+        for key in keys {
+            status.metadata_mut().insert(*key, MetadataValue::from_static("yes"));
         }
-        if matches!(
-            refusal,
-            Refusal::Replaced(_) | Refusal::OtherCluster { other_directory: true, .. }
-        ) {
-            metadata.insert(OTHER_DIRECTORY, MetadataValue::from_static("yes"));
-        }
-        Self::with_metadata(code, format!("{REFUSED}{refusal}"), metadata)
+        status
     }
 }
 

@@ -4,6 +4,7 @@ use futures_util::FutureExt as _;
 use raft_core::{LogIndex, Membership};
 
 use super::*;
+use crate::hostile::identity_of;
 use crate::links::convert::Malformed;
 
 fn id(id: u64) -> NodeId {
@@ -140,7 +141,7 @@ fn wiped_founder_joins_after_it_was_removed_and_added() {
     assert_eq!(hear(&two, &wiped), Err(Refusal::Stranger(id(1))));
     commit(&two, 6, &rest.with_learner(id(1)).unwrap());
     assert_eq!(hear(&two, &wiped), Err(Refusal::MustJoin(id(1))));
-    assert_eq!((hear(&wiped, &two), wiped.added_by(GROUP)), (Ok(()), Some(id(2))));
+    assert_eq!((hear(&wiped, &two), wiped.added_by().remove(&GROUP)), (Ok(()), Some(id(2))));
     two.check_welcome(Some(wiped.welcome()), id(1)).unwrap();
     assert_eq!(hear(&two, &wiped), Ok(()));
 }

@@ -1,7 +1,7 @@
 //! Which nodes have links, and for how long.
 
 use super::*;
-use crate::links::handshake::identity_of;
+use crate::hostile::identity_of;
 
 fn id(id: u64) -> NodeId {
     NodeId::new(id).unwrap()

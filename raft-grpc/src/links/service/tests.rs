@@ -12,10 +12,10 @@ use tonic::Code;
 use tonic::transport::Channel;
 
 use super::*;
+use crate::hostile::identity_of;
 use crate::inbox::pending::Failure;
 use crate::links::connect::connect;
 use crate::links::convert::answer_from_wire;
-use crate::links::handshake::identity_of;
 use crate::links::wire::forward_request::Content as Forward;
 use crate::links::wire::peer_request::Content as Peer;
 use crate::links::wire::raft_client::RaftClient;
