@@ -18,7 +18,7 @@
 //!    that requests share (`trunk_slot`, `crate::edge::trunk`) or over a separate one (`client`);
 //!    `tried` interprets their answers; `budget` limits retries; `reply` streams the answer to the
 //!    client.
-//! 5. `nodes` and `health` track which nodes answer, from requests and from probes; `ejection`
+//! 5. `nodes`, `node` and `health` track which nodes answer, from requests and from probes; `ejection`
 //!    holds the result for one node; `rotation` picks the next node; `cluster` keeps nodes of other
 //!    clusters out; `members` notices nodes that
 //!    join or leave the cluster.
@@ -41,6 +41,7 @@ pub(crate) mod hostile;
 mod launcher;
 mod members;
 mod meters;
+mod node;
 mod nodes;
 mod origin;
 mod problem;

@@ -11,6 +11,10 @@ use crate::edge::headers::RAFT_CLUSTER;
 /// Why a node is not used.
 pub(super) const FOREIGN: &str = "it belongs to another cluster";
 
+/// Why writes are refused while no cluster is confirmed.
+pub(super) const UNCONFIRMED: &str = "too few of the balancer's nodes answer for one cluster; \
+    start them, or take outdated addresses out of --nodes";
+
 /// The cluster id that a node has last reported.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) enum Claim {
@@ -39,19 +43,28 @@ impl Claim {
     }
 }
 
-/// The id that the claims of all nodes elect, if any.
+/// The cluster that the balancer serves.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Choice {
+    pub(super) id: HeaderValue,
+    /// Whether at least half of the nodes have belonged to it. Until then it gets no writes: it may
+    /// be a stranger that answers while the balancer's own nodes are down.
+    pub(super) is_confirmed: bool,
+}
+
+/// The cluster that the claims of all nodes elect, if any.
 ///
-/// Only a majority of all nodes replaces an earlier choice: so the balancer follows a cluster that
-/// was restored at the same addresses, but not a stranger that answers while its own nodes are down.
-/// The first choice needs only more claims than any other id has, once all nodes have been asked:
-/// some of the given addresses may be out of date.
-pub(super) fn elect(claims: &[Claim], is_first: bool) -> Option<&HeaderValue> {
+/// Only a majority of all nodes replaces a confirmed choice: so the balancer follows a cluster that
+/// was restored at the same addresses. The first choice needs only more claims than any other id
+/// has, once all nodes have been asked: the last node of a cluster still serves stale reads.
+pub(super) fn elect(claims: &[Claim], is_first: bool) -> Option<Choice> {
     let ids = || claims.iter().filter_map(Claim::id);
     let votes = |id: &HeaderValue| ids().filter(|other| *other == id).count();
     let best = ids().max_by_key(|id| votes(id))?;
     let has_majority = 2 * votes(best) > claims.len();
     let is_ahead = ids().all(|other| other == best || votes(other) < votes(best));
-    (has_majority || is_first && is_ahead && !claims.contains(&Claim::Pending)).then_some(best)
+    (has_majority || is_first && is_ahead && !claims.contains(&Claim::Pending))
+        .then(|| Choice { id: best.clone(), is_confirmed: 2 * votes(best) >= claims.len() })
 }
 
 /// An id for logs and status.
@@ -63,7 +76,8 @@ pub(super) fn text(id: &HeaderValue) -> String {
 mod tests {
     use super::*;
 
-    /// A letter for each node with an id, `-` for one without, `?` for one that was not asked.
+    /// A letter for each node with an id, `-` for one without, `?` for one that was not asked. The
+    /// result ends with `?` if it is not confirmed.
     fn elected(nodes: &str, is_first: bool) -> String {
         let claim = |node| match node {
             b'?' => Claim::Pending,
@@ -71,12 +85,14 @@ mod tests {
             id => Claim::Id(HeaderValue::from_bytes(&[id]).unwrap()),
         };
         let claims: Vec<_> = nodes.bytes().map(claim).collect();
-        elect(&claims, is_first).map(text).unwrap_or_default()
+        let shown = |it: Choice| text(&it.id) + if it.is_confirmed { "" } else { "?" };
+        elect(&claims, is_first).map(shown).unwrap_or_default()
     }
 
     #[test]
     fn first_choice_needs_a_majority_or_the_lead_among_all() {
-        for (nodes, id) in [("baa", "a"), ("a?a", "a"), ("-a-", "a"), ("baa--", "a")] {
+        for (nodes, id) in [("baa", "a"), ("a?a", "a"), ("a-", "a"), ("-a-", "a?"), ("baa--", "a?")]
+        {
             assert_eq!(elected(nodes, true), id, "{nodes}");
         }
         for nodes in ["a??", "ab-", "abc", "---", "aab?-"] {

@@ -35,9 +35,10 @@ use tracing::debug;
 
 use super::budget::RetryBudgets;
 use super::client::{NodeClient, describe};
-use super::cluster::{Claim, FOREIGN};
+use super::cluster::{Claim, FOREIGN, UNCONFIRMED};
 use super::config::{BalancerConfig, WritesTo};
-use super::nodes::{Late, Node, Nodes};
+use super::node::{Late, Node};
+use super::nodes::Nodes;
 use super::problem::{Code, Outcome, Problem};
 use super::reply::ReplyBody;
 use super::request::ClientRequest;
@@ -149,7 +150,9 @@ impl Forwarder {
             tries.count += 1;
             // Only the cluster that may have applied a write knows its key.
             if !(tries.may_be_applied && has_cluster) {
-                let cluster = self.nodes.cluster();
+                let choice =
+                    self.nodes.choice().filter(|it| it.is_confirmed || !request.is_write());
+                let cluster = choice.map(|choice| choice.id);
                 has_cluster = cluster.is_some();
                 request.aim_at(cluster);
             }
@@ -205,8 +208,12 @@ impl Forwarder {
                 &self.retries.refused
             }
             Tried::Misdirected(_) => {
-                let error = "the node does not belong to the cluster that most nodes name";
-                tries.last_error.get_or_insert_with(|| error.to_owned());
+                if self.nodes.choice().is_some_and(|choice| choice.is_confirmed) {
+                    let error = "the node does not belong to the cluster that most nodes name";
+                    tries.last_error.get_or_insert_with(|| error.to_owned());
+                } else {
+                    tries.is_unconfirmed = true;
+                }
                 &self.retries.refused
             }
             Tried::Unreachable(error) => {
@@ -340,6 +347,8 @@ struct Tries {
     /// The next try counts against the retry budget.
     next_counts: bool,
     budget_is_spent: bool,
+    /// A node has refused the request because the balancer had no confirmed cluster.
+    is_unconfirmed: bool,
     /// An idempotency key does not keep nodes from applying the request twice.
     no_key_helps: bool,
     last_refusal: Option<Refused>,
@@ -367,7 +376,8 @@ impl Tries {
             }
             _ => {}
         }
-        let error = self.last_error.as_deref().unwrap_or("no node gave an answer");
+        let error = self.is_unconfirmed.then_some(UNCONFIRMED).or(self.last_error.as_deref());
+        let error = error.unwrap_or("no node gave an answer");
         let more = match self.budget_is_spent {
             true => "; not retried, because too many requests have failed recently",
             false => "",

@@ -10,7 +10,8 @@ use tracing::warn;
 use super::client::{NodeClient, describe};
 use super::cluster::{Claim, FOREIGN};
 use super::config::BalancerConfig;
-use super::nodes::{Node, Nodes};
+use super::node::Node;
+use super::nodes::Nodes;
 
 /// Probes check whether the node can serve its own state. Linearizable reads are the wrong test: a
 /// node without a leader is not down, and refuses requests in a way that the balancer understands.

@@ -18,9 +18,11 @@ use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
 
 use super::client::NodeClient;
+use super::cluster::{Choice, UNCONFIRMED};
 use super::config::BalancerConfig;
 use super::health;
-use super::nodes::{Node, Nodes};
+use super::node::Node;
+use super::nodes::Nodes;
 use super::status::describe_itself;
 use crate::edge::address::NodeAddress;
 use crate::edge::connector::Connector;
@@ -48,14 +50,22 @@ impl Members {
         // Nodes of the configuration that have left, with their numbers.
         let mut past = Vec::new();
         let mut refused = BTreeMap::new();
-        let mut is_told = false;
+        let (mut is_told, mut is_warned) = (false, false);
         loop {
             sleep(5 * self.config.probe_interval).await;
             while probes.try_join_next().is_some() {}
             let all = self.nodes.all();
             let (mut used, mut left): (Vec<_>, Vec<_>) = (all.to_vec(), Vec::new());
             past.retain(|(address, _)| !all.iter().any(|node| node.address() == address));
-            let told = self.ask(&all).await;
+            let choice = self.nodes.choice();
+            let told = self.ask(&all, choice.as_ref()).await;
+            // The members of a stranger would outvote the balancer's own nodes for good.
+            if !self.confirm(choice, &told) {
+                if !std::mem::replace(&mut is_warned, true) {
+                    warn!("refusing writes: {UNCONFIRMED}");
+                }
+                continue;
+            }
             if told.asked > 0 && told.descriptions.is_empty() && !is_told {
                 is_told = true;
                 info!(
@@ -99,6 +109,15 @@ impl Members {
         }
     }
 
+    /// Whether the cluster that has named these members is confirmed, or has no id to confirm.
+    fn confirm(&self, asked: Option<Choice>, told: &MemberReports) -> bool {
+        let Some(Choice { id, is_confirmed }) = asked else { return self.nodes.choice().is_none() };
+        if !is_confirmed {
+            self.nodes.hear_members(&id, |address| told.has_member_at(address));
+        }
+        self.nodes.choice() == Some(Choice { id, is_confirmed: true })
+    }
+
     /// Adds members that are not in use yet. `left` gets the nodes that they replace, and `refused`
     /// why others cannot be used.
     async fn add(
@@ -115,7 +134,7 @@ impl Members {
             let is_it = |node: &Arc<Node>| node.id() == Some(place.id);
             let is_used = |node: &Arc<Node>| {
                 (is_it(node) && !node.is_down())
-                    || node.address().authority().as_str() == place.authority()
+                    || node.address().authority().as_str() == authority(&place.http)
             };
             if used.iter().any(is_used) || used.len() >= NODES_MAX {
                 continue;
@@ -148,7 +167,7 @@ impl Members {
     }
 
     /// Asks all nodes that answer who the members are.
-    async fn ask(&self, all: &[Arc<Node>]) -> MemberReports {
+    async fn ask(&self, all: &[Arc<Node>], choice: Option<&Choice>) -> MemberReports {
         let (mut answers, mut asked) = (JoinSet::new(), 0);
         for node in all.iter().filter(|node| node.is_healthy()) {
             asked += 1;
@@ -157,15 +176,14 @@ impl Members {
             }
             let (address, client) = (node.address().clone(), self.client.clone());
             let (key, limit) = (self.config.nodes_key.clone(), self.config.probe_timeout);
-            let cluster = self.nodes.cluster();
+            let cluster = choice.map(|choice| choice.id.clone());
             answers.spawn(async move {
                 describe_itself(&address, &client, key, cluster, limit).await.ok()
             });
         }
         let answers = answers.join_all().await;
         // A node that does not know its cluster yet may be describing another one.
-        let has_cluster = self.nodes.cluster().is_some();
-        let is_unsure = |it: &Value| has_cluster && it.get("cluster_id") == Some(&Value::Null);
+        let is_unsure = |it: &Value| choice.is_some() && it.get("cluster_id") == Some(&Value::Null);
         let read = |it| {
             Some(it).filter(|it| !is_unsure(it)).and_then(|it| serde_json::from_value(it).ok())
         };
@@ -247,10 +265,8 @@ struct MemberAddresses {
     raft: String,
 }
 
-impl MemberAddresses {
-    fn authority(&self) -> &str {
-        self.http.split_once("://").map_or(&*self.http, |(_, authority)| authority)
-    }
+fn authority(http: &str) -> &str {
+    http.split_once("://").map_or(http, |(_, authority)| authority)
 }
 
 /// The descriptions of the members by the nodes that answer.
@@ -287,6 +303,14 @@ impl MemberReports {
     /// Whether more than half of the nodes say that this one is a member.
     fn is_member(&self, id: u64) -> bool {
         let has = |it: &&Description| it.members.iter().any(|member| member.id == id);
+        self.is_majority(self.descriptions.iter().filter(has).count())
+    }
+
+    /// Whether more than half of the nodes say that a member has this HTTP address.
+    fn has_member_at(&self, address: &NodeAddress) -> bool {
+        let is_it =
+            |it: &Member| it.http.as_deref().map(authority) == Some(address.authority().as_str());
+        let has = |it: &&Description| it.members.iter().any(is_it);
         self.is_majority(self.descriptions.iter().filter(has).count())
     }
 

@@ -9,7 +9,7 @@ use metrics::{counter, describe_counter, describe_gauge, gauge};
 
 use super::counters::Counters;
 use super::forward::Forwarder;
-use super::nodes::NodeSnapshot;
+use super::node::NodeSnapshot;
 use crate::edge::recorder;
 
 /// Renders the balancer's counters, which other modules keep and this one only reads.

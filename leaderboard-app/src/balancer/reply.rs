@@ -9,7 +9,7 @@ use http_body_util::{Either, Full};
 use hyper::body::{Body, Frame, Incoming, SizeHint};
 
 use super::client::describe;
-use super::nodes::Try;
+use super::node::Try;
 
 /// The body of a reply: complete, or streamed from a node.
 pub(super) struct ReplyBody {

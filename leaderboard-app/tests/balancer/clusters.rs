@@ -5,15 +5,15 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use leaderboard_app::balancer::BalancerConfig;
+use leaderboard_app::balancer::{BalancerConfig, NodeAddress};
 use leaderboard_app::node::{Node, NodeSettings};
 use raft_grpc::{NodeConfig, NodeId};
-use serde_json::Value;
+use serde_json::{Value, json};
 use tokio::io::copy_bidirectional;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 
-use crate::fake::{self, Act, Seen, own_address, until, within};
+use crate::fake::{self, Act, Probes, Seen, own_address, until, within};
 use crate::front::{Front, config};
 
 /// A cluster of one node.
@@ -123,6 +123,39 @@ async fn other_cluster_is_served_only_when_it_has_most_addresses() {
     addresses[1].give_to(Some(&other));
     front.until_healthy(&[true, true, false]).await;
     assert_eq!((vote(&front).await, other.votes()), (200, 1));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn stranger_that_answers_alone_at_the_start_gets_no_writes() {
+    let (own, other) = (Lone::start().await, Lone::start().await);
+    let addresses = [Address::of(&own).await, Address::of(&other).await, Address::of(&own).await];
+    [0, 2].into_iter().for_each(|at| addresses[at].give_to(None));
+    let front = before(&addresses).await;
+    let refused = front.post("/add_vote?player=a", "").await;
+    assert_eq!((refused.status, other.votes()), (503, 0));
+    assert!(refused.text().contains("outdated addresses"), "{}", refused.text());
+
+    [0, 2].into_iter().for_each(|at| addresses[at].give_to(Some(&own)));
+    let noticing = async { while foreign(&front).await != [false, true, false] {} };
+    within("the own cluster to be noticed", noticing).await;
+    assert_eq!((vote(&front).await, own.votes(), other.votes()), (200, 1, 0));
+}
+
+#[tokio::test]
+async fn cluster_whose_members_are_the_silent_nodes_gets_writes() {
+    let silent = [fake::Node::dead().await.address, fake::Node::dead().await.address];
+    let members = silent.map(|it| json!({ "id": 2, "http": it.to_string() }));
+    let description = json!({ "members": members }).to_string();
+    let node = fake::Node::start(move |seen: &Seen| match seen.header("raft-cluster") {
+        Some("one") => Act::ok(&description),
+        _ => Act::problem(421, "not_applied", "safe").with_header("raft-cluster", "one"),
+    })
+    .await;
+    node.answer_probes(Probes::MemberOf("one"));
+    let mut config = config(&[&node]);
+    config.nodes.extend(silent.map(NodeAddress::from));
+    let front = Front::with(config).await;
+    within("a write to count", async { while vote(&front).await != 200 {} }).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -152,6 +152,8 @@ struct Desk {
 /// How a fake node answers probes.
 #[derive(Clone, Copy)]
 pub(crate) enum Probes {
+    /// Ready, as node 1 of the cluster with this id.
+    MemberOf(&'static str),
     Ready,
     NotReady,
     Silent,
@@ -257,6 +259,12 @@ async fn handle(
     if request.uri().path() == "/readyz" {
         let probes = *desk.probes.lock().unwrap();
         return Ok(match probes {
+            Probes::MemberOf(cluster) => {
+                let mut ready = empty(StatusCode::OK);
+                ready.headers_mut().insert("raft-node", 1.into());
+                ready.headers_mut().insert("raft-cluster", cluster.parse().expect("it is text"));
+                ready
+            }
             Probes::Ready => empty(StatusCode::OK),
             Probes::NotReady => empty(StatusCode::SERVICE_UNAVAILABLE),
             Probes::Silent => std::future::pending().await,
