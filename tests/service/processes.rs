@@ -46,7 +46,10 @@ pub(crate) fn trials() -> Vec<Trial> {
             Box::pin(moved::everything_is_restarted_at_other_addresses(cluster))
         }),
         trial("directories_of_the_first_release_are_upgraded", |cluster, _| {
-            Box::pin(moved::directories_of_the_first_release_are_upgraded(cluster))
+            Box::pin(moved::directories_are_upgraded(cluster, 2))
+        }),
+        trial("directories_of_the_second_release_are_upgraded", |cluster, _| {
+            Box::pin(moved::directories_are_upgraded(cluster, 3))
         }),
         trial("backup_after_all_directories_are_deleted_has_every_score", |cluster, keep| {
             Box::pin(deleted::backup_after_all_directories_are_deleted_has_every_score(

@@ -74,16 +74,15 @@ pub(crate) async fn everything_is_restarted_at_other_addresses(
     all_agree(cluster, &ledger).await
 }
 
-/// Directories of the first release are upgraded node by node while scores are added.
-/// `format-2.tar.gz` has those of three nodes that were killed.
-pub(crate) async fn directories_of_the_first_release_are_upgraded(
-    cluster: &mut Cluster,
-) -> Result<()> {
+/// Directories of a release are upgraded node by node while scores are added. Each archive has those
+/// of three nodes that were killed: format 2 as commit 381b53b wrote it, format 3 as 706cc769 did.
+pub(crate) async fn directories_are_upgraded(cluster: &mut Cluster, format: u32) -> Result<()> {
     let ledger = Ledger::default();
     for (player, score) in [("old-0", 18), ("old-1", 12), ("old-2", 15)] {
         ledger.acknowledge(&Vote { player: player.to_owned(), score, key: None });
     }
-    let old = Path::new(env!("CARGO_MANIFEST_DIR")).join("processes/format-2.tar.gz");
+    let old =
+        Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("processes/format-{format}.tar.gz"));
     for id in 1..=3 {
         cluster.kill(id).await?;
         std::fs::remove_dir_all(cluster.directory_of(id))?;
