@@ -35,7 +35,7 @@ use tracing::debug;
 
 use super::budget::RetryBudgets;
 use super::client::{NodeClient, describe};
-use super::cluster::{Claim, FOREIGN, UNCONFIRMED};
+use super::cluster::{Claim, FOREIGN, NO_CLUSTER, UNCONFIRMED};
 use super::config::{BalancerConfig, WritesTo};
 use super::node::{Late, Node};
 use super::nodes::Nodes;
@@ -150,10 +150,12 @@ impl Forwarder {
             tries.count += 1;
             // Only the cluster that may have applied a write knows its key.
             if !(tries.may_be_applied && has_cluster) {
-                let choice =
-                    self.nodes.choice().filter(|it| it.is_confirmed || !request.is_write());
-                let cluster = choice.map(|choice| choice.id);
-                has_cluster = cluster.is_some();
+                let choice = self.nodes.choice();
+                tries.is_unconfirmed =
+                    request.is_write() && choice.as_ref().is_some_and(|it| !it.is_confirmed);
+                let cluster =
+                    choice.map(|it| if tries.is_unconfirmed { NO_CLUSTER } else { it.id });
+                has_cluster = cluster.is_some() && !tries.is_unconfirmed;
                 request.aim_at(cluster);
             }
             // A request that cannot be sent again gets all the remaining time, and so does a whole
@@ -208,12 +210,8 @@ impl Forwarder {
                 &self.retries.refused
             }
             Tried::Misdirected(_) => {
-                if self.nodes.choice().is_some_and(|choice| choice.is_confirmed) {
-                    let error = "the node does not belong to the cluster that most nodes name";
-                    tries.last_error.get_or_insert_with(|| error.to_owned());
-                } else {
-                    tries.is_unconfirmed = true;
-                }
+                let error = "the node does not belong to the cluster that most nodes name";
+                tries.last_error.get_or_insert_with(|| error.to_owned());
                 &self.retries.refused
             }
             Tried::Unreachable(error) => {
@@ -347,7 +345,7 @@ struct Tries {
     /// The next try counts against the retry budget.
     next_counts: bool,
     budget_is_spent: bool,
-    /// A node has refused the request because the balancer had no confirmed cluster.
+    /// This is a write, and the cluster was not confirmed at its last try.
     is_unconfirmed: bool,
     /// An idempotency key does not keep nodes from applying the request twice.
     no_key_helps: bool,

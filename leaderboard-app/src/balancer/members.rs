@@ -109,9 +109,11 @@ impl Members {
         }
     }
 
-    /// Whether the cluster that has named these members is confirmed, or has no id to confirm.
+    /// Whether the cluster that has named these members is confirmed, or no node has an id.
     fn confirm(&self, asked: Option<Choice>, told: &MemberReports) -> bool {
-        let Some(Choice { id, is_confirmed }) = asked else { return self.nodes.choice().is_none() };
+        let Some(Choice { id, is_confirmed }) = asked else {
+            return self.nodes.all().iter().all(|node| node.cluster_id().is_none());
+        };
         if !is_confirmed {
             self.nodes.hear_members(&id, |address| told.has_member_at(address));
         }

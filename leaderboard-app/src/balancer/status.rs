@@ -69,6 +69,8 @@ struct Overview {
 struct BalancerStatus {
     /// The cluster that the balancer serves.
     cluster_id: Option<String>,
+    /// Whether enough nodes belong to it, so that it gets writes.
+    cluster_confirmed: bool,
     uptime_ms: u64,
     connections: usize,
     in_flight: usize,
@@ -243,6 +245,7 @@ impl Status {
         let (budgets, now) = (forwarder.budgets(), Instant::now());
         BalancerStatus {
             cluster_id: forwarder.nodes().cluster().as_ref().map(cluster::text),
+            cluster_confirmed: forwarder.nodes().choice().is_some_and(|it| it.is_confirmed),
             uptime_ms: milliseconds(self.counters.started.elapsed()),
             connections: self.counters.connections.load(Ordering::Relaxed),
             in_flight: self.counters.in_flight.load(Ordering::Relaxed),
