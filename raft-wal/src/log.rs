@@ -4,7 +4,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use raft_core::{Entry, GroupId, HardState, Payload, Write};
+use raft_core::{Entry, GroupId, HardState, LogIndex, Payload, Write};
 
 use crate::config::WalConfig;
 use crate::disk::{Disk, check_in_place, random, sync_directory};
@@ -213,8 +213,15 @@ impl Log {
     /// Checks that the next start would find every file of the log.
     pub(crate) fn check_files(&self) -> Result<(), WalError> {
         self.check_segment()?;
-        let sealed = self.sealed.iter().map(|sealed| sealed.name.as_str());
-        sealed.chain([IDENTITY_FILE]).try_for_each(|name| check_in_place(self.disk(), name))?;
+        check_in_place(self.disk(), IDENTITY_FILE)?;
+        if let Some(place) = self.sealed.iter().rposition(|it| !self.disk.is_in_place(&it.name)) {
+            // A start needs no segment that the newest snapshot replaces. The scrub handles those.
+            let replaced =
+                self.snapshots.held().last().map_or(LogIndex(0), |it| it.base.position.index);
+            if place >= self.count_not_needed(replaced) {
+                return Err(WalError::Missing { file: self.sealed[place].name.clone() });
+            }
+        }
         self.snapshots.check_files()
     }
 

@@ -102,13 +102,20 @@ impl SnapshotStore {
         self.state().held.clone()
     }
 
-    /// Checks that the next start would find the snapshots that are held.
+    /// Checks that the next start would find the newest snapshot. It needs no other, so a missing
+    /// older one only counts as damaged.
     pub(crate) fn check_files(&self) -> Result<(), WalError> {
         // The lock keeps the files from being removed meanwhile. Its holder may be syncing, and the
         // log must not wait for that: it checks again soon.
-        let Ok(state) = self.shared.state.try_lock() else { return Ok(()) };
-        let mut names = state.held.iter().map(|held| snapshot_name(held.base.position));
-        names.try_for_each(|name| check_in_place(self.disk(), &name))
+        let Ok(mut state) = self.shared.state.try_lock() else { return Ok(()) };
+        let State { held, damaged, .. } = &mut *state;
+        let Some((newest, older)) = held.split_last() else { return Ok(()) };
+        check_in_place(self.disk(), &snapshot_name(newest.base.position))?;
+        let is_gone =
+            |it: &mut Snapshot| !self.disk().is_in_place(&snapshot_name(it.base.position));
+        let older = ..older.len();
+        damaged.extend(held.extract_if(older, is_gone));
+        Ok(())
     }
 
     /// The index from which the log must be kept to replace a damaged newest snapshot: that of the
@@ -319,8 +326,17 @@ impl SnapshotStore {
         let Some(name) = held.or_else(|| arrived.map(|(_, file)| file.name.clone())) else {
             return Ok(None);
         };
-        let file = NamedFile::open(self.disk(), &name)?;
+        let is_older = state.held.iter().rev().skip(1).any(|held| held.id() == id);
+        let opened = NamedFile::open(self.disk(), &name);
         drop(state);
+        let file = match opened {
+            Err(error) if is_older && error.kind() == io::ErrorKind::NotFound => {
+                tracing::error!(file = name, "the older snapshot is missing");
+                self.forget(id);
+                return Ok(None);
+            }
+            opened => opened?,
+        };
         let mut header = [0; HEADER_BYTES];
         let read = file.read_at(&mut header, 0)?;
         let Ok(salt) = decode_header(&header[..read], self.shared.directory) else {
@@ -397,7 +413,7 @@ impl SnapshotStore {
         pace: &mut dyn FnMut(u64) -> bool,
     ) -> Option<String> {
         if self.state().damaged.contains(snapshot) {
-            return Some("it was found damaged when it was read".to_owned());
+            return Some("it was found damaged or missing before".to_owned());
         }
         let name = snapshot_name(snapshot.base.position);
         let found = NamedFile::open(self.disk(), &name)

@@ -4,7 +4,9 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::{Receiver, channel};
 
-use raft_core::{Entry, GroupId, LogBase, LogIndex, LogPosition, Payload, Term, Timestamp, Write};
+use raft_core::{
+    Entry, GroupId, LogBase, LogIndex, LogPosition, Payload, Snapshot, Term, Timestamp, Write,
+};
 use raft_wal::{Completion, SharedDisk, Wal, WalError};
 use tempfile::TempDir;
 
@@ -34,13 +36,26 @@ impl Running {
         };
         let wal = opened.unwrap().wal;
         let mut running = Self { wal, completions, last: 0, dir, _shared: shared, _parent: parent };
-        while files(&running.dir, "segment-").len() < 2 {
+        while files(&running.dir, "segment-").len() < 3 {
             assert!(matches!(running.write(), Completion::Durable(_)));
         }
-        let position = LogPosition::new(Term(0), LogIndex(1));
-        let base = LogBase { position, ..LogBase::initial(members(&[1, 2, 3])) };
-        running.wal.snapshots().create(base).unwrap().finish().unwrap();
+        running.snapshot(1);
         running
+    }
+
+    fn snapshot(&self, index: u64) -> Snapshot {
+        let position = LogPosition::new(Term(0), LogIndex(index));
+        let base = LogBase { position, ..LogBase::initial(members(&[1, 2, 3])) };
+        self.wal.snapshots().create(base).unwrap().finish().unwrap()
+    }
+
+    /// Writes until a segment begins, at which the log looks for all its files.
+    fn fill_segment(&mut self) {
+        let before = files(&self.dir, "segment-").pop();
+        while files(&self.dir, "segment-").pop() == before {
+            let completion = self.write();
+            assert!(matches!(completion, Completion::Durable(_)), "{completion:?}");
+        }
     }
 
     fn write(&mut self) -> Completion {
@@ -89,7 +104,8 @@ const OF_CURRENT_SEGMENT: [Harm; 5] = [
 ];
 
 const OF_OTHER_FILES: [Harm; 3] = [
-    ("sealed segment", |dir| fs::remove_file(&files(dir, "segment-")[0]).unwrap()),
+    // The snapshot may replace the first one.
+    ("sealed segment", |dir| fs::remove_file(&files(dir, "segment-")[1]).unwrap()),
     ("snapshot", |dir| fs::remove_file(&files(dir, "snapshot-")[0]).unwrap()),
     ("identity", |dir| fs::remove_file(dir.join("IDENTITY")).unwrap()),
 ];
@@ -129,4 +145,44 @@ fn snapshot_in_deleted_directory_reports_missing_file() {
     fs::remove_dir_all(&running.dir).unwrap();
     let created = running.wal.snapshots().create(LogBase::initial(members(&[1])));
     assert!(matches!(created, Err(WalError::Missing { .. })));
+}
+
+#[test]
+fn log_without_files_that_the_newest_snapshot_replaces_goes_on_and_starts_again() {
+    let mut running = Running::start(false);
+    let newest = running.snapshot(running.last);
+    for prefix in ["snapshot-", "segment-"] {
+        fs::remove_file(&files(&running.dir, prefix)[0]).unwrap();
+    }
+    running.fill_segment();
+    running.wal.close().unwrap();
+
+    let config = with(config(), |it| it.dir.clone_from(&running.dir));
+    let opened = Wal::open(config, drop).unwrap();
+    assert!(!opened.report.limping);
+    assert_eq!(opened.restored.snapshot, Some(newest));
+    assert_eq!(opened.restored.entries.last().unwrap().index, LogIndex(running.last));
+}
+
+#[test]
+fn older_snapshot_without_file_is_not_handed_on() {
+    let running = Running::start(false);
+    let older = running.wal.snapshots().held().remove(0);
+    let newest = running.snapshot(running.last);
+    fs::remove_file(&files(&running.dir, "snapshot-")[0]).unwrap();
+    assert!(running.wal.snapshots().open(older.id()).unwrap().is_none());
+    assert_eq!(running.wal.snapshots().held(), [newest]);
+}
+
+#[test]
+fn older_snapshot_without_file_is_replaced_by_the_next() {
+    for is_shared in [false, true] {
+        let mut running = Running::start(is_shared);
+        running.snapshot(running.last);
+        running.write();
+        fs::remove_file(&files(&running.dir, "snapshot-")[0]).unwrap();
+        running.snapshot(running.last);
+        running.fill_segment();
+        assert_eq!(files(&running.dir, "snapshot-").len(), 2);
+    }
 }
