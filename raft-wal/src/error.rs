@@ -66,8 +66,8 @@ pub enum WalError {
         /// The file in the directory.
         file: String,
     },
-    /// A file of the log, or its directory, was deleted, moved or replaced while the log was open.
-    /// The next start would lack acknowledged writes, so the log acknowledges no more.
+    /// A file that the next start needs, or its directory, was deleted, moved or replaced while the
+    /// log was open. That start would lack acknowledged writes, so the log acknowledges no more.
     #[error(
         "the log's file {file} is missing: it, or its directory, was deleted, moved or replaced"
     )]
@@ -94,11 +94,7 @@ pub enum WalError {
 impl From<DiskError> for WalError {
     fn from(error: DiskError) -> Self {
         let DiskError { doing, file, source } = error;
-        if is_missing(&source) {
-            Self::Missing { file }
-        } else {
-            Self::Disk { doing, file, source }
-        }
+        Self::Disk { doing, file, source }
     }
 }
 
@@ -253,6 +249,15 @@ impl WalError {
             return Self::NoSpace { doing, file };
         }
         error.into()
+    }
+
+    /// Replaces a failure of the disk by its cause, if `check` misses a file of the log. The error
+    /// of the system cannot tell: it is the same for a temporary file, whose loss does no harm.
+    pub(crate) fn or_missing(self, check: impl FnOnce() -> Result<(), Self>) -> Self {
+        match self {
+            Self::Disk { .. } => check().err().unwrap_or(self),
+            other => other,
+        }
     }
 
     /// Whether the only problem was lack of space. Then the log is unchanged, and the caller may

@@ -10,6 +10,7 @@ use raft_core::{ChunkOrder, Incoming, LogBase, LogIndex, LogPosition, Snapshot, 
 use crate::disk::{Disk, NamedFile, check_in_place, discard, sync_directory};
 use crate::error::{DiskError, WalError};
 use crate::format::snapshot::{CHUNK_BYTES, HEADER_BYTES, decode_header};
+use crate::identity::IDENTITY_FILE;
 
 mod files;
 mod reading;
@@ -118,6 +119,15 @@ impl SnapshotStore {
         Ok(())
     }
 
+    /// The error for a caller of the store, which may notice before the log that its files are gone.
+    fn explain(&self, error: WalError) -> WalError {
+        error.or_missing(|| {
+            check_in_place(self.disk(), IDENTITY_FILE)?;
+            let newest = self.held().pop().map(|newest| snapshot_name(newest.base.position));
+            newest.map_or(Ok(()), |name| check_in_place(self.disk(), &name))
+        })
+    }
+
     /// The index from which the log must be kept to replace a damaged newest snapshot: that of the
     /// previous snapshot, or 0.
     pub(crate) fn fallback_index(&self) -> LogIndex {
@@ -132,7 +142,7 @@ impl SnapshotStore {
     /// # Errors
     /// [`WalError::NoSpace`] or [`WalError::Disk`].
     pub fn create(&self, base: LogBase) -> Result<SnapshotWriter, WalError> {
-        let file = self.grow()?;
+        let file = self.grow().map_err(|error| self.explain(error))?;
         Ok(SnapshotWriter { store: self.clone(), base, file: Some(file) })
     }
 
@@ -156,7 +166,7 @@ impl SnapshotStore {
     /// node, preferably after a pause, and it requests the snapshot again. [`WalError::Disk`]: end
     /// the process.
     pub fn store(&self, incoming: Incoming) -> Result<Option<(SnapshotId, u64)>, WalError> {
-        match incoming {
+        let stored = match incoming {
             Incoming::Begin(snapshot) => self.begin(snapshot).map(Some),
             Incoming::Chunk { snapshot, offset, bytes } => self.take(snapshot, offset, &bytes),
             Incoming::Abandon(id) => {
@@ -167,7 +177,8 @@ impl SnapshotStore {
                 self.discard_arrived(&mut state, |snapshot| snapshot.id() == id);
                 Ok(None)
             }
-        }
+        };
+        stored.map_err(|error| self.explain(error))
     }
 
     fn begin(&self, snapshot: Snapshot) -> Result<(SnapshotId, u64), WalError> {
@@ -335,7 +346,7 @@ impl SnapshotStore {
                 self.forget(id);
                 return Ok(None);
             }
-            opened => opened?,
+            opened => opened.map_err(|error| self.explain(error.into()))?,
         };
         let mut header = [0; HEADER_BYTES];
         let read = file.read_at(&mut header, 0)?;

@@ -113,7 +113,7 @@ impl SnapshotWriter {
         let Some(file) = &mut self.file else { return Err(WalError::Poisoned) };
         file.write(bytes).map_err(|error| {
             self.give_up();
-            WalError::of_new_file(error)
+            self.store.explain(WalError::of_new_file(error))
         })
     }
 
@@ -138,6 +138,7 @@ impl SnapshotWriter {
             self.store.keep(&mut self.store.state(), &mut file, snapshot.clone())?;
             Ok(snapshot)
         });
+        let kept = kept.map_err(|error| self.store.explain(error));
         kept.inspect_err(|_| discard(self.store.disk(), &name))
     }
 

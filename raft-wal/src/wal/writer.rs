@@ -98,7 +98,7 @@ impl Writer {
                 Work::End => return Ok(()),
             };
             if let Err(error) = done.and_then(|()| self.do_chores()) {
-                self.fail(error);
+                self.fail(error.or_missing(|| self.log.check_files()));
                 return Err(Failed);
             }
         }

@@ -186,3 +186,21 @@ fn older_snapshot_without_file_is_replaced_by_the_next() {
         assert_eq!(files(&running.dir, "snapshot-").len(), 2);
     }
 }
+
+#[test]
+fn snapshot_without_its_temporary_file_reports_failed_disk() {
+    let running = Running::start(false);
+    let writer = running.wal.snapshots().create(LogBase::initial(members(&[1]))).unwrap();
+    fs::remove_file(&files(&running.dir, "incomplete-")[0]).unwrap();
+    let finished = writer.finish();
+    assert!(matches!(finished, Err(WalError::Disk { .. })), "{finished:?}");
+}
+
+#[test]
+fn snapshot_whose_directory_moves_meanwhile_reports_missing_file() {
+    let running = Running::start(false);
+    let writer = running.wal.snapshots().create(LogBase::initial(members(&[1]))).unwrap();
+    move_away(&running.dir);
+    let finished = writer.finish();
+    assert!(matches!(finished, Err(WalError::Missing { .. })), "{finished:?}");
+}
