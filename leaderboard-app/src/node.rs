@@ -236,10 +236,16 @@ impl Node {
     pub async fn run_until(self, shutdown: impl Future<Output = ()>) -> Result<(), NodeError> {
         let Self { raft, api, serving, stop_serving, life, .. } = self;
         let mut life = std::pin::pin!(life.wait());
+        let mut shutdown = std::pin::pin!(shutdown);
         let ended = tokio::select! {
             ended = &mut life => Some(ended),
-            () = shutdown => None,
+            () = &mut shutdown => None,
         };
+        if ended.is_some() && raft.missing_log().is_some() {
+            // The memory may have the last copy of the scores, so the node stays for a backup.
+            shutdown.await;
+            raft.shutdown().await;
+        }
         api.stopping.send_replace(true);
         if let Some(ended) = ended {
             // The Raft node has answered all pending requests. The server delivers these answers

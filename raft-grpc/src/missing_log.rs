@@ -2,8 +2,8 @@
 //!
 //! Such a node can keep no promise, so it leaves the protocol as after any failure of its disk, and
 //! the others go on as after a crash. But its memory may hold the last copy of acknowledged writes.
-//! So it keeps its state and the rest of its log for a backup, and its task ends only when the
-//! program shuts it down.
+//! So it keeps its state and the rest of its log for a backup: its task ends, and its handles
+//! still have both.
 
 use raft_core::{Entry, LogIndex, LogPosition, Node, Payload};
 use raft_state_machine::AppliedEntry;

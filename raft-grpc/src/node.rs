@@ -49,7 +49,8 @@ impl NodeTask {
     /// Returns when the node has stopped: `Ok` after [`RaftHandle::shutdown`].
     ///
     /// # Errors
-    /// The reason why the node had to stop.
+    /// The reason why the node had to stop. If its log is [missing](RaftHandle::missing_log), save
+    /// the state before the process ends.
     pub async fn wait(self) -> Result<(), Fatal> {
         match self.task.await {
             Ok(end) => end,
@@ -472,7 +473,7 @@ impl Ending {
             Err(error) if error.is_panic() => Err(Fatal::Bug),
             Err(_cancelled) => Ok(()),
         };
-        // A program ends when its node does, and that would destroy what can still be saved.
+        // Stale reads go on without the log, so that the program can save the state.
         if !matches!(end, Err(Fatal::Disk(WalError::Missing { .. }))) {
             self.draining.cancel();
         }
@@ -482,7 +483,6 @@ impl Ending {
         } else {
             self.network.leave_group(self.group);
         }
-        self.draining.cancelled().await;
         end
     }
 }

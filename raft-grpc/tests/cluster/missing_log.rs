@@ -103,3 +103,15 @@ fn host_without_directory_acknowledges_in_no_group() {
         }
     });
 }
+
+#[test]
+fn task_of_node_without_directory_ends_without_shutdown_and_the_state_stays() {
+    let mut cluster = Cluster::started(1);
+    cluster.propose(1, 5).unwrap();
+    move_away(&cluster, 1);
+    let hit = cluster.take(1);
+    let end = cluster.block_on(hit.life_end());
+    assert!(matches!(*end, Err(Fatal::Disk(WalError::Missing { .. }))), "{end:?}");
+    assert!(hit.handle.missing_log().is_some());
+    assert_eq!(cluster.block_on(hit.handle.query(Consistency::Stale, |it| it.sum)), Ok(5));
+}
