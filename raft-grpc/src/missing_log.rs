@@ -19,7 +19,8 @@ pub struct MissingLog {
     /// [`ReadGuard::applied`](crate::ReadGuard::applied) continue the state, and may have been
     /// acknowledged by another node.
     pub commands: Vec<AppliedEntry>,
-    /// The last entry that `commands` cover; zero if the state has the whole log.
+    /// The last entry that `commands` cover; zero if the state has the whole log, or if the node
+    /// had not yet restored the snapshot with which its log begins.
     pub last: LogPosition,
 }
 

@@ -36,16 +36,27 @@ pub(super) async fn last_copy(client: &Client) -> Option<(u64, NodeAddress)> {
 
 /// Every acknowledged write is in the logs of a majority. If half of the voters have lost their
 /// files, one of them is in each majority, and so the most up-to-date of their logs has all those
-/// writes (§5.4.1).
+/// writes (§5.4.1). `None` also if that holds for several clusters, because either may be meant.
 fn choose(views: &[&ClusterView]) -> Option<u64> {
-    let end = |view: &ClusterView| view.missing_log().map(|it| (it.last_term, it.last_index));
-    let best = views.iter().max_by_key(|view| end(view))?;
-    let voters = best.members.iter().filter(|member| member.votes());
-    let has_lost = |id| {
-        views.iter().any(|it| it.node == id && it.cluster == best.cluster && end(it).is_some())
-    };
-    let lost = voters.clone().filter(|voter| has_lost(voter.id)).count();
-    (lost > 0 && 2 * lost >= voters.count()).then_some(best.node)
+    let mut clusters: BTreeMap<_, Vec<_>> = BTreeMap::new();
+    for &view in views.iter().filter(|view| end(view).is_some()) {
+        clusters.entry((&view.cluster, &view.cluster_id)).or_default().push(view);
+    }
+    let mut chosen = clusters.values().filter_map(|lost| {
+        let best = lost.iter().max_by_key(|view| end(view))?;
+        let voters = best.members.iter().filter(|member| member.votes());
+        let count =
+            voters.clone().filter(|voter| lost.iter().any(|it| it.node == voter.id)).count();
+        (count > 0 && 2 * count >= voters.count()).then_some(best.node)
+    });
+    chosen.next().filter(|_| chosen.next().is_none())
+}
+
+/// The term and index at which a missing log ends, if the node's memory has all of it. A node that
+/// was still restoring a snapshot has acknowledged more than it can save.
+fn end(view: &ClusterView) -> Option<(u64, u64)> {
+    let missing = view.missing_log().filter(|it| it.last_index >= view.last_index)?;
+    Some((missing.last_term, missing.last_index))
 }
 
 #[cfg(test)]
@@ -54,8 +65,8 @@ mod tests {
 
     use super::*;
 
-    /// The choice among three voters, whose missing logs end at these terms and indexes.
-    fn chosen(ends: &[Option<(u64, u64)>]) -> Option<u64> {
+    /// Three voters, whose missing logs end at these terms and indexes.
+    fn views(ends: &[Option<(u64, u64)>]) -> Vec<ClusterView> {
         let view = |(node, end): (u64, &Option<(u64, u64)>)| {
             let members = [1, 2, 3].map(|id| json!({ "id": id, "kind": "voter", "healthy": true }));
             let missing = end
@@ -67,8 +78,35 @@ mod tests {
             });
             serde_json::from_value(view).unwrap()
         };
-        let views: Vec<ClusterView> = (1..).zip(ends).map(view).collect();
+        (1..).zip(ends).map(view).collect()
+    }
+
+    fn among(views: &[ClusterView]) -> Option<u64> {
         choose(&views.iter().collect::<Vec<_>>())
+    }
+
+    fn chosen(ends: &[Option<(u64, u64)>]) -> Option<u64> {
+        among(&views(ends))
+    }
+
+    #[test]
+    fn node_of_another_cluster_with_the_same_name_does_not_count() {
+        let mut views = views(&[Some((1, 9)), Some((5, 50)), Some((1, 8))]);
+        for (view, id) in views.iter_mut().zip(["a", "b", "a"]) {
+            view.cluster_id = Some(id.to_owned());
+        }
+        assert_eq!(among(&views[..2]), None);
+        assert_eq!(among(&views), Some(1));
+        views[1].members.retain(|member| member.id == 2);
+        assert_eq!(among(&views), None, "either cluster may be meant");
+    }
+
+    #[test]
+    fn node_whose_restore_was_aborted_does_not_count() {
+        let mut views = views(&[Some((1, 9)), Some((1, 3)), Some((1, 20))]);
+        views[1].last_index = 20;
+        assert_eq!(among(&views[..2]), None);
+        assert_eq!(among(&views), Some(3));
     }
 
     #[test]
