@@ -8,7 +8,7 @@ use serde_json::json;
 use super::client::Client;
 use super::request_error::RequestError;
 use super::table::{or_dash, table};
-use super::view::{ClusterView, Refusal};
+use super::view::{ClusterView, MemberView, Refusal, printable};
 use super::{Output, progress, say};
 use crate::edge::address::NodeAddress;
 use crate::exit::{BAD_USAGE, FAILED, Failure};
@@ -35,7 +35,7 @@ pub(super) async fn list(client: &Client, output: Output) -> Result<(), Failure>
 }
 
 fn rows(view: &ClusterView) -> Vec<Vec<String>> {
-    let row = |member: &super::view::MemberView| {
+    let row = |member: &MemberView| {
         vec![
             member.id.to_string(),
             member.kind.clone(),
@@ -48,6 +48,13 @@ fn rows(view: &ClusterView) -> Vec<Vec<String>> {
         ]
     };
     view.members.iter().map(row).collect()
+}
+
+/// The command that adds a node, with placeholders for the addresses that are not known.
+pub(super) fn add_command(id: u64, known: Option<&MemberView>) -> String {
+    let raft = known.and_then(|it| it.raft.as_deref()).unwrap_or("RAFT");
+    let http = known.and_then(|it| it.http.as_deref()).unwrap_or("HTTP");
+    printable(&format!("`leaderboard members add {id} {raft} {http}`"))
 }
 
 pub(super) async fn add(
@@ -70,7 +77,7 @@ pub(super) async fn add(
     let added =
         client.operate(&Method::POST, "/v1/cluster/members", Some(&body), client.timeout).await;
     added.map_err(|request_error| request_error.tell(client.guessing))?;
-    if member.is_some_and(super::view::MemberView::votes) {
+    if member.is_some_and(MemberView::votes) {
         return promote(client, id).await;
     }
     if learner {
@@ -97,7 +104,7 @@ fn check_new(view: &ClusterView, raft: &NodeAddress, http: &NodeAddress) -> Resu
         return refused(format!("{raft} cannot be the address for both Raft and HTTP"));
     }
     for address in [raft.as_str(), http.as_str()] {
-        let has_it = |member: &&super::view::MemberView| {
+        let has_it = |member: &&MemberView| {
             [&member.raft, &member.http].into_iter().flatten().any(|it| it == address)
         };
         if let Some(member) = view.members.iter().find(has_it) {
@@ -171,7 +178,7 @@ async fn interrupted(client: &Client, id: u64) -> Failure {
 
 pub(super) async fn promote(client: &Client, id: u64) -> Result<(), Failure> {
     let (view, _) = client.describe_by_leader().await?;
-    let votes = view.member(id).is_some_and(super::view::MemberView::votes);
+    let votes = view.member(id).is_some_and(MemberView::votes);
     // Also for a voter: if it came back without its data, the leader says what to do.
     let path = format!("/v1/cluster/members/{id}:promote");
     let promoted = client.operate(&Method::POST, &path, None, client.timeout).await;

@@ -24,6 +24,9 @@ pub(super) struct ClusterView {
     // Older versions do not send these fields.
     #[serde(default)]
     pub(super) cluster_id: Option<String>,
+    /// Why the node waits to be added, if it does.
+    #[serde(default)]
+    pub(super) joining: Option<String>,
     #[serde(default)]
     pub(super) links: Vec<LinkView>,
     #[serde(default)]

@@ -7,8 +7,8 @@ use std::time::Duration;
 use http::StatusCode;
 use leaderboard_app_state::agreement::Difference;
 use raft_grpc::{
-    Consistency, LogIndex, LogPosition, LogStatus, MissingLog, NodeId, NodeStatus, QueueDepths,
-    RoleKind, Space,
+    Consistency, Joining, LogIndex, LogPosition, LogStatus, MissingLog, NodeId, NodeStatus,
+    QueueDepths, RoleKind, Space,
 };
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -33,6 +33,9 @@ struct Cluster {
     cluster: String,
     /// Distinguishes clusters, also those with one name; `null` until this node belongs to one.
     cluster_id: Option<String>,
+    /// Set while this node is empty and waits to be added: `new_member`, or `replacement` if the
+    /// member with its number must be removed first.
+    joining: Option<&'static str>,
     node: u64,
     role: String,
     leader: Option<u64>,
@@ -225,6 +228,10 @@ pub(crate) async fn cluster(api: Arc<Api>, request: Request) -> Result<Response,
         diverged: difference.map(Diverged::from),
         incarnation: id_text(status.incarnation),
         cluster_id: status.cluster_id.map(|id| id_text(id.get())),
+        joining: status.joining.map(|why| match why {
+            Joining::Replacement => "replacement",
+            _ => "new_member",
+        }),
         links: links.collect(),
         boards_ahead_seconds: ahead.as_secs(),
         log: Log::of(&status.log, api.raft.missing_log(), applied),
@@ -385,6 +392,7 @@ impl Cluster {
         Self {
             cluster: "leaderboard".to_owned(),
             cluster_id: Some("5d0c8e7b41f29a36c07e1b84d93f62a5".to_owned()),
+            joining: None,
             node: 1,
             role: "leader".to_owned(),
             leader: Some(1),

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use crate::commands::members::add_command;
 use crate::commands::view::ClusterView;
 use crate::edge::duration::in_words;
 
@@ -24,6 +25,28 @@ pub(super) struct Finding {
 
 /// All problems. `before` has the views of the same nodes from a moment ago.
 pub(super) fn problems(views: &[&ClusterView], before: &[&ClusterView]) -> Vec<Finding> {
+    // A node that waits to be added has no leader and stands still, which needs no further words.
+    // With another cluster name it could not be added.
+    let name = reference(views).map(|view| &view.cluster);
+    let (waiting, others): (Vec<&ClusterView>, Vec<_>) =
+        views.iter().partition(|view| view.joining.is_some() && Some(&view.cluster) == name);
+    let waiting = waiting.into_iter().map(|view| Finding { text: joining(view), may_pass: true });
+    waiting.chain(problems_of_members(&others, before)).collect()
+}
+
+/// The commands that add a node which waits for that.
+fn joining(view: &ClusterView) -> String {
+    let (node, add) = (view.node, add_command(view.node, view.member(view.node)));
+    if view.joining.as_deref() == Some("replacement") {
+        return format!(
+            "node {node} is empty, and member {node} has another data directory. Put that directory \
+             back, or replace the member: run `leaderboard members remove {node}`, then {add}"
+        );
+    }
+    format!("node {node} is empty and waits to be added: run {add}")
+}
+
+fn problems_of_members(views: &[&ClusterView], before: &[&ClusterView]) -> Vec<Finding> {
     let Some(reference) = reference(views) else { return Vec::new() };
     let lasts = |text| Finding { text, may_pass: false };
     let passes = |text| Finding { text, may_pass: true };
@@ -317,6 +340,21 @@ mod tests {
         ] {
             let said = said(&differences);
             assert!(said.iter().any(|text| text.contains(words)), "{words}: {said:?}");
+        }
+    }
+
+    #[test]
+    fn node_that_waits_to_be_added_gets_only_the_commands() {
+        let own =
+            json!({ "id": 3, "kind": "voter", "healthy": true, "raft": "a:1", "http": "a:2" });
+        for (why, members, words) in [
+            ("new_member", json!([]), "added: run `leaderboard members add 3 RAFT HTTP`"),
+            ("replacement", json!([own]), "remove 3`, then `leaderboard members add 3 a:1 a:2`"),
+        ] {
+            let empty =
+                json!({ "joining": why, "members": members, "leader": null, "applied_index": 0 });
+            let said = said(&[json!({}), json!({}), empty]);
+            assert!(matches!(&said[..], [text] if text.ends_with(words)), "{said:?}");
         }
     }
 
