@@ -222,8 +222,8 @@ Example:
   leaderboard members promote 4 --timeout 60s";
 
 const REMOVE_HELP: &str = "\
-Stop the node's process afterwards. You can add the same number again, with an empty
-data directory.
+Stop the node's process afterwards, unless it has an empty data directory and waits to
+replace the member. You can add the same number again, with an empty data directory.
 
 Example:
   leaderboard members remove 1";

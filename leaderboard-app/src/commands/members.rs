@@ -18,6 +18,9 @@ const HEAD: [&str; 8] = ["ID", "KIND", "LEADS", "RAFT", "HTTP", "MATCH", "LAG", 
 /// The time limit of one request for promotion. Progress is shown after each.
 const PROMOTION_ROUND: Duration = Duration::from_secs(2);
 
+/// The time limit of a look at the node that is added or removed, which need not run.
+const LOOK_TIMEOUT: Duration = Duration::from_secs(1);
+
 /// The pause between two requests that are refused immediately.
 const PAUSE: Duration = Duration::from_millis(500);
 
@@ -68,9 +71,11 @@ pub(super) async fn add(
     // Only the leader knows for certain: a removed node still considers itself a member.
     let leader_says = view.leader == Some(view.node);
     let member = view.member(id).filter(|_| leader_says);
-    if member.is_none() {
-        check_new(&view, raft, http)?;
-        check_order(client, raft).await?;
+    if !member.is_some_and(MemberView::votes) {
+        check_new(&view, id, raft, http)?;
+        let (order, node) =
+            tokio::join!(check_order(client, raft), check_node(client, &view, id, http));
+        order.and(node)?;
     }
     // Also for a member: the leader checks that the node at this address is that member.
     let body = json!({ "id": id, "raft": raft.as_str(), "http": http.as_str(), "learner": true });
@@ -97,8 +102,13 @@ pub(super) async fn add(
     }
 }
 
-/// Checks that no member has one of these addresses, and that they differ.
-fn check_new(view: &ClusterView, raft: &NodeAddress, http: &NodeAddress) -> Result<(), Failure> {
+/// Checks that no other member has one of these addresses, and that they differ.
+fn check_new(
+    view: &ClusterView,
+    id: u64,
+    raft: &NodeAddress,
+    http: &NodeAddress,
+) -> Result<(), Failure> {
     let refused = |message| Err(Failure { exit_code: BAD_USAGE, message });
     if raft == http {
         return refused(format!("{raft} cannot be the address for both Raft and HTTP"));
@@ -107,11 +117,38 @@ fn check_new(view: &ClusterView, raft: &NodeAddress, http: &NodeAddress) -> Resu
         let has_it = |member: &&MemberView| {
             [&member.raft, &member.http].into_iter().flatten().any(|it| it == address)
         };
-        if let Some(member) = view.members.iter().find(has_it) {
-            return refused(format!("{address} is an address of node {}", member.id));
+        if let Some(member) = view.members.iter().filter(|it| it.id != id).find(has_it) {
+            let other = member.id;
+            let mut message = format!("{address} is an address of node {other}");
+            if !member.votes() {
+                message += &format!(
+                    ", a learner. If it was added by mistake, run `leaderboard members remove {other}` first"
+                );
+            }
+            return refused(message);
         }
     }
     Ok(())
+}
+
+/// Checks that no other node answers at the address: the learner would never catch up. A node that
+/// does not answer may start later.
+async fn check_node(
+    client: &Client,
+    view: &ClusterView,
+    id: u64,
+    http: &NodeAddress,
+) -> Result<(), Failure> {
+    let Ok((found, _)) = client.describe(http.as_str(), LOOK_TIMEOUT).await else { return Ok(()) };
+    if found.node == id && found.cluster == view.cluster {
+        return Ok(());
+    }
+    let message = format!(
+        "{http} is an address of node {} of the cluster {:?}, not of node {id} of {:?}: correct the \
+         command, or the options of that node",
+        found.node, found.cluster, view.cluster
+    );
+    Err(Failure { exit_code: BAD_USAGE, message })
 }
 
 /// Checks that the first of the two addresses is not the one for HTTP: the new node would be a
@@ -189,15 +226,34 @@ pub(super) async fn promote(client: &Client, id: u64) -> Result<(), Failure> {
 
 pub(super) async fn remove(client: &Client, id: u64) -> Result<(), Failure> {
     let (view, _) = client.describe_by_leader().await?;
-    let was_member = view.member(id).is_some();
+    let advice = match view.member(id) {
+        Some(member) => Some(after_removal(client, member).await),
+        None => None,
+    };
     // Sends the request even if the node seems not to be a member: this view may be out of date.
     let path = format!("/v1/cluster/members/{id}");
     let removed = client.operate(&Method::DELETE, &path, None, client.timeout).await;
     removed.map_err(|request_error| request_error.tell(client.guessing))?;
-    if was_member {
-        say(&format!("node {id} is no longer a member; stop its process"));
+    if let Some(advice) = advice {
+        say(&format!("node {id} is no longer a member; {advice}"));
     } else {
         say(&format!("node {id} is not a member: nothing to do"));
     }
     Ok(())
+}
+
+/// What to do with the process of a removed member. In a replacement, it is already the new node.
+async fn after_removal(client: &Client, member: &MemberView) -> String {
+    let found = match &member.http {
+        Some(http) => client.describe(http, LOOK_TIMEOUT).await.ok(),
+        None => None,
+    };
+    match found.map(|(view, _)| view).filter(|view| view.node == member.id) {
+        Some(view) if view.joining.is_some() => {
+            let add = add_command(member.id, Some(member));
+            format!("an empty node waits at its address: to add that one, run {add}")
+        }
+        Some(_) => "stop its process".to_owned(),
+        None => "if it still runs with its old data directory, stop it".to_owned(),
+    }
 }

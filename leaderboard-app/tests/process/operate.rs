@@ -319,6 +319,53 @@ fn whoever_does_not_wait_leaves_a_learner() {
     assert!(stderr.contains("n1 is the only voter") && stderr.contains("Add another"), "{stderr}");
 }
 
+#[test]
+fn addition_with_addresses_of_another_node_is_refused_with_the_reason() {
+    let plan = Plan::new();
+    let (_alone, at) = alone(&plan.data.path().join("alone"));
+    let add = |id| format!("members add {id} {} {} --learner", plan.raft(4), plan.http(4));
+    let refusal = |id| {
+        let (code, stdout, stderr) = operate(&add(id), std::slice::from_ref(&at));
+        assert_eq!(code, Some(2), "{stdout}{stderr}");
+        stderr
+    };
+    succeed(&add(5), &at);
+    let mut waiting = plan.start(4, &["--join"]);
+    waiting.http_address();
+    let (wrong, leftover) = (refusal(5), refusal(4));
+    assert!(wrong.contains("is an address of node 4 of the cluster"), "{wrong}");
+    assert!(leftover.contains("`leaderboard members remove 5`"), "{leftover}");
+}
+
+#[test]
+fn replacement_of_a_node_is_told_the_next_command_at_each_step() {
+    let plan = Plan::new();
+    let start = |id: usize| {
+        let mut node = plan.start(id, &["--advertise", &plan.raft(id)]);
+        node.http_address();
+        node
+    };
+    let mut nodes: Vec<Running> = (1..=3).map(start).collect();
+    (1..=3).for_each(|id| wait_until_ready(&plan.http(id)));
+    for id in 1..=2 {
+        plan.wait_for(id, "the id of the cluster and the address of node 3", |it| {
+            it["cluster_id"].is_string() && it["members"][2]["http"] == plan.http(3)
+        });
+    }
+    nodes[2].signal("TERM");
+    assert_eq!(nodes[2].exit_code(), Some(0));
+    std::fs::remove_dir_all(plan.data.path().join("3")).unwrap();
+    nodes[2] = start(3);
+    plan.wait_for(3, "a node that waits", |it| it["joining"] == "replacement");
+
+    let add = format!("members add 3 {} {}", plan.raft(3), plan.http(3));
+    let (_, _, status) = operate("status", &[plan.http(1), plan.http(2), plan.http(3)]);
+    assert!(status.contains(&add) && !status.contains("majority"), "{status}");
+    let removed = succeed("members remove 3", &plan.http(1));
+    assert!(removed.contains(&add) && !removed.contains("stop"), "{removed}");
+    assert_eq!(succeed(&add, &plan.http(1)), "node 3 is a voter now\n");
+}
+
 /// A cluster of one node, and its HTTP address.
 pub(crate) fn alone(directory: &Path) -> (Running, String) {
     let mut running = Running::start(crate::running::node(directory));
