@@ -233,6 +233,26 @@ async fn refused_scores_count_only_under_a_new_key() {
     server.stop().await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn success_without_a_readable_row_is_marked_unrecorded_and_leaves_its_key_free() {
+    let server = Server::start().await;
+    let scores = r#"{"scores":[{"player":"NAME","score":1}]}"#;
+    for (path, media, body) in
+        [("scores", JSON.1, scores), ("import", "text/csv", "player,score\nNAME,1\n")]
+    {
+        let target = format!("/v1/boards/default/{path}");
+        let headers = [("content-type", media), ("idempotency-key", path)];
+        for (name, recorded) in [("n".repeat(1000), Some("false")), ("a".to_owned(), None)] {
+            let answer =
+                server.client.send("POST", &target, &headers, body.replace("NAME", &name)).await;
+            assert_eq!(answer.status, StatusCode::OK, "{answer:?}");
+            assert_eq!(answer.header("idempotency-recorded"), recorded, "{answer:?}");
+            assert_eq!(answer.header("idempotency-replayed"), None, "{answer:?}");
+        }
+    }
+    server.stop().await;
+}
+
 /// A request: method, target and body.
 type Write = (&'static str, &'static str, &'static str);
 
