@@ -260,6 +260,16 @@ impl Node {
         result
     }
 
+    /// Gives up leadership at once, and asks the voter with most of the log to campaign. Unlike a
+    /// [transfer](Self::transfer_leadership) it does not wait until that has the whole log, so
+    /// entries that are not committed may be superseded. Does nothing unless this node leads.
+    pub fn step_down(&mut self, now: Instant) {
+        self.advance_clock(now);
+        self.give_up_transfer();
+        self.abdicate();
+        self.debug_check_invariants();
+    }
+
     /// Sets the earliest time at which this node may campaign; by default there is none. The node
     /// still votes, and follows any leader. This is for a caller that has a reason to wait: all
     /// members should take part in founding a cluster.

@@ -36,9 +36,11 @@ mod orders;
 mod requests;
 pub(crate) mod snapshots;
 mod tell;
+mod watchdog;
 
 pub(crate) use bootstrap::Bootstrap;
 pub(crate) use tell::EventLogger;
+pub(crate) use watchdog::Watchdog;
 
 /// While the log's write backlog has this many bytes, the driver takes no proposals.
 const BACKLOG_BYTES_MAX_FOR_PROPOSALS: u64 = 16 << 20;
@@ -70,6 +72,7 @@ pub(crate) struct Driver {
     pub(crate) shutdown_grace: Duration,
     pub(crate) event_logger: EventLogger,
     pub(crate) bootstrap: Bootstrap,
+    pub(crate) watchdog: Watchdog,
     pub(crate) state: DriverState,
 }
 
@@ -207,6 +210,7 @@ impl Driver {
         self.copy_for_peers(now);
         for (peer, index) in peers_applied.drain(..) {
             self.node.note_applied(peer, index);
+            self.watchdog.note_applied(peer, index);
         }
         frames.drain(..).for_each(|frame| self.receive(now, frame));
         for peer in gone.drain(..) {
@@ -221,6 +225,7 @@ impl Driver {
         }
         self.name_members(now);
         self.leave_to_who_has_room(now);
+        self.watch_progress(now);
         if now >= self.state.sweep_due {
             self.state.sweep_due = now.after(SWEEP_INTERVAL);
             self.state.proposals.sweep();

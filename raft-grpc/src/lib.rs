@@ -165,7 +165,7 @@ pub use raft_wal::inspect::Inspector;
 pub use raft_wal::{OpenError, SharedDiskStats, Space, WalError, WalStats};
 pub use rescue::{Backup, RescueError, rescue_backup};
 pub use security::{PeerSecurity, TlsFiles};
-pub use status::{Joining, LogStatus, NodeStatus};
+pub use status::{Joining, LogStatus, NodeStatus, Stall};
 pub use telemetry::events::{Events, NodeEvent};
 
 #[cfg(doctest)]

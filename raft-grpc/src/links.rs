@@ -10,6 +10,7 @@ pub(crate) mod network;
 pub(crate) mod peer;
 pub(crate) mod port;
 pub(crate) mod probe;
+pub(crate) mod receipts;
 pub(crate) mod service;
 pub(crate) mod throttle;
 pub(crate) mod transport;

@@ -19,7 +19,7 @@ use crate::clock::{Clock, wall_clock};
 use crate::config::NodeConfig;
 use crate::driver::apply::{Applier, ApplyQueue, Machine};
 use crate::driver::snapshots::Snapshots;
-use crate::driver::{Bootstrap, Driver, DriverState, EventLogger};
+use crate::driver::{Bootstrap, Driver, DriverState, EventLogger, Watchdog};
 use crate::error::ConfigError;
 use crate::error::{Fatal, StartError};
 use crate::groups::dispatch::GroupEndpoint;
@@ -269,6 +269,7 @@ impl Recovered {
             shutdown_grace: config.shutdown_grace,
             event_logger: EventLogger::new(),
             bootstrap,
+            watchdog: Watchdog::new(config.election_timeout),
             state: DriverState::starting_at(base, config.segment_bytes),
         };
         let ending = Ending {

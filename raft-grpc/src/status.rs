@@ -32,6 +32,8 @@ pub struct NodeStatus {
     pub cluster_id: Option<DirectoryId>,
     /// Set while this node has an empty log and waits to be [added](crate::RaftHandle::add_member).
     pub joining: Option<Joining>,
+    /// Set while this node makes no progress.
+    pub stall: Option<Stall>,
     /// This node's outgoing links to the other members, in order of their ids.
     pub peers: Vec<PeerLink>,
     /// The random number that identifies this node's data directory.
@@ -52,6 +54,37 @@ pub enum Joining {
     NewMember,
     /// The member with its number has another data directory, and must be removed first.
     Replacement,
+}
+
+/// The way in which a node makes no progress. It counts after two seconds, or four election timeouts
+/// if that is longer; after three times as long if no other node is known to do better.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize), serde(rename_all = "snake_case"))]
+#[non_exhaustive]
+pub enum Stall {
+    /// Committed entries wait for the state machine. A leader hands over to a node that has applied
+    /// them.
+    Apply,
+    /// The heartbeats of this leader reach a majority, but its entries do not
+    /// ([`PeerLink::stalled`]). It steps down if the others are a majority without it.
+    Replication,
+    /// The entries of this leader get through, but no majority has stored them.
+    Commit,
+}
+
+impl std::fmt::Display for Stall {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(match self {
+            Self::Apply => "its state machine does not apply the committed entries",
+            Self::Replication => {
+                "its heartbeats reach a majority, but its entries do not: the network may lose \
+                 large packets, so check the MTU"
+            }
+            Self::Commit => {
+                "no majority stores its entries: check the other nodes' disks, and the bandwidth"
+            }
+        })
+    }
 }
 
 /// Serializes an id as 32 hexadecimal digits.
@@ -146,7 +179,8 @@ impl Publisher {
             cluster: identity.cluster.clone(),
             cluster_id: node.cluster_id(),
             joining: None,
-            peers: links.statuses(),
+            stall: None,
+            peers: Vec::new(),
             incarnation: identity.incarnation,
             log,
             queues: QueueDepths::default(),
@@ -164,6 +198,9 @@ impl Publisher {
             last: Moment::default(),
             due: None,
         };
+        let peers = links.statuses();
+        publisher.tell_links(&peers);
+        publisher.status.send_modify(|status| status.peers = peers);
         let published = Published { status: watch_status, leadership: watch_leadership, events };
         (publisher, published)
     }
@@ -181,6 +218,22 @@ impl Publisher {
     /// Publishes whether this node waits to be added, and returns whether that has changed.
     pub(crate) fn set_joining(&self, joining: Option<Joining>) -> bool {
         self.status.send_if_modified(|it| std::mem::replace(&mut it.joining, joining) != joining)
+    }
+
+    /// Publishes whether this node makes progress, and logs a change.
+    pub(crate) fn set_stall(&self, stall: Option<Stall>) {
+        if self.status.send_if_modified(|it| std::mem::replace(&mut it.stall, stall) != stall) {
+            let node = self.id;
+            self.gauges.tell_stall(stall.map(cause));
+            match stall {
+                Some(stall) => tracing::warn!(%node, "makes no progress: {stall}"),
+                None => tracing::info!(%node, "is no longer stalled"),
+            }
+        }
+    }
+
+    pub(crate) fn count_step_down(&self, stall: Stall) {
+        self.gauges.count_step_down(cause(stall));
     }
 
     /// Publishes an event of the node.
@@ -217,9 +270,26 @@ impl Publisher {
         missing_logs().increment(1);
         self.leadership.send_replace(Leadership::default());
         self.status.send_modify(|status| {
-            status.raft = raft;
+            (status.raft, status.stall) = (raft, None);
             status.peers.iter_mut().for_each(|link| link.connected = false);
         });
+    }
+
+    fn tell_links(&self, links: &[PeerLink]) {
+        let (node, before) = (self.id, &self.status.borrow().peers);
+        for gone in before.iter().filter(|it| links.iter().all(|link| link.id != it.id)) {
+            self.gauges.tell_link(gone.id, None);
+        }
+        for PeerLink { id, connected, stalled, .. } in links {
+            let state = (*id, *connected, *stalled);
+            if before.iter().any(|it| (it.id, it.connected, it.stalled) == state) {
+                continue;
+            }
+            self.gauges.tell_link(*id, Some(*connected && !stalled));
+            if *stalled {
+                tracing::warn!(%node, "small messages reach {id}, but large ones do not: check the MTU");
+            }
+        }
     }
 
     /// Publishes the status if it is due. Call this at the end of every turn.
@@ -247,6 +317,9 @@ impl Publisher {
         self.due = (!is_led || was_removed).then(|| now.after(SILENCE_INTERVAL));
         let log = LogStatus::of(wal, self.lost, &raft);
         self.gauges.tell(&raft);
+        if self.status.borrow().peers != peers {
+            self.tell_links(&peers);
+        }
         // A removed node still knows its last leader, so requests check whether that leader still
         // sends to it.
         let has_log = raft.last > LogPosition::ZERO;
@@ -268,6 +341,15 @@ impl Publisher {
             status.queues = queues;
             is_new
         });
+    }
+}
+
+/// The label of a stall in metrics.
+const fn cause(stall: Stall) -> &'static str {
+    match stall {
+        Stall::Apply => "apply",
+        Stall::Replication => "replication",
+        Stall::Commit => "commit",
     }
 }
 

@@ -11,6 +11,7 @@ use tonic::transport::{Channel, Endpoint};
 use tonic::{Status, Streaming};
 
 use crate::links::handshake::{Identity, Peer, Refusal, Refused, refusal_in};
+use crate::links::receipts::{RECEIPTS, ReceiptTimer};
 use crate::links::transport::Connector;
 use crate::links::wire;
 use crate::links::wire::raft_client::RaftClient;
@@ -117,22 +118,34 @@ pub(crate) async fn connect(
 pub(crate) type PeerStream = (mpsc::Sender<wire::PeerRequest>, Streaming<wire::PeerReply>);
 
 /// Opens a stream for Raft messages to this address, and waits until both sides have accepted it.
+/// A stream for large data has a `bulk` timer, which runs from then on if the peer sends receipts.
 pub(crate) async fn open_peer_stream(
     identity: &Identity,
     peer: NodeId,
     address: &str,
-    keepalive_timeout: Duration,
+    bulk: Option<&ReceiptTimer>,
 ) -> Result<(PeerStream, Peer), LinkError> {
+    let keepalive_timeout = bulk.map_or(KEEPALIVE_TIMEOUT, |_| BULK_KEEPALIVE_TIMEOUT);
     let mut client = connect_to(identity, peer, address, keepalive_timeout).await?;
     let (requests, outgoing) = mpsc::channel(1);
     let content = Some(wire::peer_request::Content::Hello(identity.hello(peer)));
     // The queue is empty, so this does not wait.
     let _ = requests.send(wire::PeerRequest { content }).await;
+    let mut request = tonic::Request::new(ReceiverStream::new(outgoing));
+    if bulk.is_some() {
+        request.metadata_mut().insert(RECEIPTS, 1.into());
+    }
     in_time(async {
-        let mut replies = client.peer(ReceiverStream::new(outgoing)).await?.into_inner();
+        let (metadata, mut replies, _) = client.peer(request).await?.into_parts();
         let reply = replies.message().await?.and_then(|reply| reply.content);
-        let welcome = reply.map(|wire::peer_reply::Content::Welcome(welcome)| welcome);
+        let welcome = match reply {
+            Some(wire::peer_reply::Content::Welcome(welcome)) => Some(welcome),
+            _ => None,
+        };
         let peer = identity.check_welcome(welcome, peer).map_err(LinkError::Refused)?;
+        if let Some(timer) = bulk {
+            timer.reset(metadata.contains_key(RECEIPTS));
+        }
         Ok(((requests, replies), peer))
     })
     .await

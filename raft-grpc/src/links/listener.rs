@@ -9,6 +9,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
@@ -144,7 +145,11 @@ impl Connection {
         names: Option<CertificateNames>,
         place: OwnedSemaphorePermit,
     ) -> Self {
-        let remote = Remote { address: arrival.address, names: names.map(Arc::new) };
+        let remote = Remote {
+            address: arrival.address,
+            names: names.map(Arc::new),
+            has_read: Arc::default(),
+        };
         let timeout = Box::pin(sleep(PREFACE_TIMEOUT));
         let preface = Some(Preface { seen: 0, timeout, arrival });
         Self { transport, remote, preface, _place: place }
@@ -196,6 +201,7 @@ impl AsyncRead for Connection {
             return Poll::Ready(Err(this.refuse("it says nothing", io::ErrorKind::TimedOut)));
         }
         ready!(read)?;
+        this.remote.has_read.store(true, Ordering::Relaxed);
         Poll::Ready(this.check(&buffer.filled()[before..]))
     }
 }

@@ -29,10 +29,10 @@ use crate::cluster_time::ClusterTime;
 use crate::groups::dispatch::Groups;
 use crate::groups::fair_queue::{OfGroup, Receiver, Sender, fair_queue};
 use crate::links::connect::{
-    Backoff, FRAME_BYTES_TARGET, KEEPALIVE_TIMEOUT, LinkError, LinkReport, PeerExit, PeerStream,
-    open_peer_stream,
+    Backoff, FRAME_BYTES_TARGET, LinkError, LinkReport, PeerExit, PeerStream, open_peer_stream,
 };
 use crate::links::handshake::{Identity, Peer, Refusal, Refused};
+use crate::links::receipts::ReceiptTimer;
 use crate::links::wire;
 use crate::links::wire::peer_request::Content as Request;
 use crate::queue::Weigh;
@@ -71,6 +71,11 @@ pub struct PeerLink {
     pub note: String,
     /// Whether there is a connection on which the peer has accepted this node.
     pub connected: bool,
+    /// Why there is no connection, once an attempt has failed.
+    pub error: Option<String>,
+    /// Whether entries or snapshots do not get through although the peer is connected, as when the
+    /// network loses large packets.
+    pub stalled: bool,
     /// Messages that were dropped because there was no connection or the queue was full. Raft
     /// resends what matters.
     pub dropped: u64,
@@ -117,6 +122,10 @@ struct LinkState {
     /// The reason why the peer refuses this node, as the peer words it.
     refusal: Mutex<Option<Refused>>,
     answer: Mutex<Answer>,
+    error: Mutex<Option<String>>,
+    /// The timers of the connections for entries and for snapshot chunks.
+    entries: ReceiptTimer,
+    pieces: ReceiptTimer,
     /// Ends the pause before the next attempt, because that is now likely to succeed.
     wake: Notify,
 }
@@ -130,6 +139,9 @@ impl LinkState {
             heard: AtomicBool::new(false),
             refusal: Mutex::default(),
             answer: Mutex::default(),
+            error: Mutex::default(),
+            entries: ReceiptTimer::default(),
+            pieces: ReceiptTimer::default(),
             wake: Notify::new(),
         }
     }
@@ -140,6 +152,14 @@ impl LinkState {
 
     fn answer(&self) -> MutexGuard<'_, Answer> {
         self.answer.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn error(&self) -> MutexGuard<'_, Option<String>> {
+        self.error.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn is_stalled(&self) -> bool {
+        *self.connected.borrow() && (self.entries.is_overdue() || self.pieces.is_overdue())
     }
 
     fn drop_one(&self) {
@@ -304,6 +324,11 @@ impl Links {
         links.values().any(calls) && !links.values().any(|link| *link.state.connected.borrow())
     }
 
+    /// Whether large data does not get through to this peer: see [`PeerLink::stalled`].
+    pub(crate) fn is_stalled(&self, peer: NodeId) -> bool {
+        self.links().get(&peer).is_some_and(|link| link.state.is_stalled())
+    }
+
     /// The status of all links, in order of the peers' ids.
     pub(crate) fn statuses(&self) -> Vec<PeerLink> {
         let clocks = self.time.ahead();
@@ -314,6 +339,8 @@ impl Links {
                 address: known.address,
                 note: known.note,
                 connected: *link.state.connected.borrow(),
+                error: link.state.error().clone(),
+                stalled: link.state.is_stalled(),
                 dropped: link.state.dropped.load(Ordering::Relaxed),
                 clock_ahead_seconds: clocks.get(&id).map(|ahead| ahead / 1000),
             }
@@ -370,6 +397,8 @@ impl LinkTask {
                 self.discard_queue();
                 *self.state.refusal() = why.refusal();
                 self.state.answer().note_failure(&why);
+                *self.state.error() = Some(why.to_string());
+                self.state.entries.reset(false);
                 self.report.lost(&why);
                 let pause = tokio::time::sleep(self.backoff.next_pause());
                 tokio::select! {
@@ -385,13 +414,14 @@ impl LinkTask {
     /// Runs one connection, from the handshake to its end.
     async fn connect_and_send(&mut self) -> Result<std::convert::Infallible, LinkError> {
         let mut news = self.identity.book.watch();
-        let ((requests, mut replies), peer) = self.connect(KEEPALIVE_TIMEOUT).await?;
+        let ((requests, mut replies), peer) = self.connect(None).await?;
         *self.state.answer() = Answer::Welcome(peer.greeting.clone());
         let identity = Arc::clone(&self.identity);
         let mut refused = std::pin::pin!(identity.until_refused(peer));
         self.backoff.reset();
         self.report.connected();
         *self.state.refusal() = None;
+        *self.state.error() = None;
         self.state.connected.send_replace(true);
         loop {
             // A message leaves the queue only when the stream has space for it.
@@ -404,7 +434,7 @@ impl LinkTask {
                 };
                 Ok::<_, LinkError>((room, first))
             };
-            let (room, first) = unless_ended(&mut replies, next).await??;
+            let (room, first) = unless_ended(&mut replies, None, next).await??;
             let content = match first {
                 Some(first) => {
                     let envelopes = self.with_waiting([first]);
@@ -421,12 +451,15 @@ impl LinkTask {
     }
 
     /// Opens a connection and waits until the peer has accepted this node.
-    async fn connect(&mut self, keepalive: Duration) -> Result<(PeerStream, Peer), LinkError> {
+    async fn connect(
+        &mut self,
+        bulk: Option<&ReceiptTimer>,
+    ) -> Result<(PeerStream, Peer), LinkError> {
         let Self { identity, peer, report, .. } = self;
         let known = identity.book.address(*peer, 0).unwrap_or_default();
         let address = identity.book.address(*peer, self.backoff.failures());
         report.address = address.ok_or(LinkError::NoAddress)?;
-        let opened = open_peer_stream(identity, *peer, &report.address, keepalive).await?;
+        let opened = open_peer_stream(identity, *peer, &report.address, bulk).await?;
         identity.book.found(*peer, &known, &report.address);
         Ok(opened)
     }
@@ -460,16 +493,21 @@ impl LinkTask {
     }
 }
 
-/// Waits for `next`, but fails if the stream ends first.
+/// Waits for `next`, but fails if the stream ends first. Receipts reset the timer meanwhile.
 async fn unless_ended<T>(
     replies: &mut Streaming<wire::PeerReply>,
+    timer: Option<&ReceiptTimer>,
     next: impl Future<Output = T>,
 ) -> Result<T, LinkError> {
-    tokio::select! {
-        end = replies.message() => {
-            end?;
-            Err(LinkError::Closed)
+    let end = async {
+        while let (Some(_), Some(timer)) = (replies.message().await?, timer) {
+            timer.reset(true);
         }
+        Err(LinkError::Closed)
+    };
+    tokio::select! {
+        biased;
+        end = end => end,
         next = next => Ok(next),
     }
 }

@@ -4,7 +4,7 @@ use raft_core::GroupId;
 use tokio::time::{Instant, timeout};
 
 use crate::config::is_sound;
-use crate::links::connect::{KEEPALIVE_TIMEOUT, LinkError, open_peer_stream};
+use crate::links::connect::{LinkError, open_peer_stream};
 use crate::links::handshake::{Identity, Refusal, Refused};
 use crate::orders::{Done, Edit, LeaderOrder, OrderError, Orders};
 
@@ -42,7 +42,7 @@ async fn check_member(
         return Ok(());
     };
     let limit = deadline.saturating_duration_since(Instant::now()) / 2;
-    let called = timeout(limit, open_peer_stream(identity, id, address, KEEPALIVE_TIMEOUT)).await;
+    let called = timeout(limit, open_peer_stream(identity, id, address, None)).await;
     let passing = [Refusal::NoGroup, Refusal::NeverMet(identity.id)];
     let is_passing = |refused: &Refused| passing.iter().any(|it| refused.is(it));
     let is_member = match called.unwrap_or(Err(LinkError::Silent)) {

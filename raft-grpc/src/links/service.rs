@@ -21,6 +21,7 @@ use crate::links::forward::{FRAME_PROPOSALS_MAX, UNDER_WAY_MAX};
 use crate::links::handshake::{Identity, Peer, Refusal, Visit};
 use crate::links::peer::Links;
 use crate::links::probe::carry_out_checked;
+use crate::links::receipts::{RECEIPTS, send_receipts};
 use crate::links::throttle::{Repeats, Throttle};
 use crate::links::transport::Remote;
 use crate::links::wire;
@@ -57,6 +58,8 @@ impl Raft for Service {
     ) -> Result<Response<Self::PeerStream>, Status> {
         use wire::peer_request::Content;
         let remote = Remote::of(&request);
+        let has_read = remote.as_ref().map(|remote| Arc::clone(&remote.has_read));
+        let has_read = has_read.filter(|_| request.metadata().contains_key(RECEIPTS));
         let mut requests = request.into_inner();
         let first = within_greeting_timeout(requests.message()).await?;
         let hello = match first.and_then(|request| request.content) {
@@ -78,15 +81,26 @@ impl Raft for Service {
             links: Arc::clone(&self.links),
         };
         let (stop, throttle) = (self.stop.clone(), Arc::clone(&self.throttle));
+        let mut response = Response::new(ReceiverStream::new(stream));
+        if has_read.is_some() {
+            response.metadata_mut().insert(RECEIPTS, 1.into());
+        }
         self.tasks.spawn(async move {
-            let ended =
-                stop.run_until_cancelled(while_admitted(&identity, peer, messages.take_in())).await;
+            let serve = async {
+                let Some(has_read) = has_read else { return messages.take_in().await };
+                tokio::select! {
+                    biased;
+                    end = messages.take_in() => end,
+                    never = send_receipts(&has_read, &replies) => match never {},
+                }
+            };
+            let ended = stop.run_until_cancelled(while_admitted(&identity, peer, serve)).await;
             if let Some(Err(status)) = ended {
                 complain(&throttle, remote.as_ref(), &status);
                 let _ = replies.send(Err(status)).await; // The caller may be gone.
             }
         });
-        Ok(Response::new(ReceiverStream::new(stream)))
+        Ok(response)
     }
 
     type ForwardStream = ReceiverStream<Result<wire::ForwardReply, Status>>;

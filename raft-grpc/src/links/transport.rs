@@ -5,6 +5,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -41,6 +42,8 @@ pub(crate) struct Remote {
     pub(crate) address: SocketAddr,
     /// The names in the caller's certificate; `None` on a plaintext connection.
     pub(crate) names: Option<Arc<CertificateNames>>,
+    /// Set whenever bytes arrive, for [receipts](crate::links::receipts).
+    pub(crate) has_read: Arc<AtomicBool>,
 }
 
 impl Remote {

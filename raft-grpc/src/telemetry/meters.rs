@@ -9,6 +9,9 @@ use raft_core::{GroupId, NodeId, RoleKind, Status, Term};
 
 use crate::error::ProposeError;
 
+/// The causes of a stall. A leader steps down for the first two.
+const STALL_CAUSES: [&str; 3] = ["apply", "replication", "commit"];
+
 /// The metrics of a node's role and log.
 pub(crate) struct StatusGauges {
     /// The group, if the node runs several.
@@ -40,7 +43,7 @@ impl StatusGauges {
         leader_changes.increment(0);
         missing_logs().increment(0);
         drop(snapshot_seconds());
-        Self {
+        let gauges = Self {
             term: metrics::gauge!("raft_term", labels.clone()),
             is_leader: metrics::gauge!("raft_is_leader", labels.clone()),
             leader_changes,
@@ -49,7 +52,37 @@ impl StatusGauges {
             leader: None,
             lagging: Vec::new(),
             labels,
+        };
+        gauges.tell_stall(None);
+        for cause in &STALL_CAUSES[..2] {
+            gauges.step_downs(cause).increment(0);
         }
+        gauges
+    }
+
+    pub(crate) fn tell_stall(&self, now: Option<&str>) {
+        for cause in STALL_CAUSES {
+            let gauge = metrics::gauge!("raft_stalled", self.labels_with("cause", cause));
+            gauge.set(u8::from(now == Some(cause)));
+        }
+    }
+
+    pub(crate) fn count_step_down(&self, cause: &str) {
+        self.step_downs(cause).increment(1);
+    }
+
+    fn step_downs(&self, cause: &str) -> Counter {
+        metrics::counter!("raft_stall_step_downs_total", self.labels_with("cause", cause))
+    }
+
+    /// Sets whether the link to a peer works; `None` if there is none any more.
+    pub(crate) fn tell_link(&self, peer: NodeId, is_up: Option<bool>) {
+        let gauge = metrics::gauge!("raft_peer_up", self.labels_with("peer", peer.get()));
+        gauge.set(is_up.map_or(f64::NAN, f64::from));
+    }
+
+    fn labels_with(&self, key: &'static str, value: impl std::fmt::Display) -> Vec<Label> {
+        self.labels.iter().cloned().chain([Label::new(key, value.to_string())]).collect()
     }
 
     /// Counts a change of the leader.
@@ -78,9 +111,7 @@ impl StatusGauges {
     }
 
     fn lag_of(&self, peer: NodeId) -> Gauge {
-        let mut labels = self.labels.clone();
-        labels.push(Label::new("peer", peer.get().to_string()));
-        metrics::gauge!("raft_follower_lag_entries", labels)
+        metrics::gauge!("raft_follower_lag_entries", self.labels_with("peer", peer.get()))
     }
 }
 
@@ -88,6 +119,7 @@ impl Drop for StatusGauges {
     /// Otherwise a node that has ended would seem to lead for ever.
     fn drop(&mut self) {
         self.is_leader.set(0.0);
+        self.tell_stall(None);
         self.lagging.iter().for_each(|id| self.lag_of(*id).set(f64::NAN));
     }
 }
@@ -213,6 +245,12 @@ fn describe() {
             "raft_leader_changes_total",
             "Changes of leader that this node has seen"
         );
+        describe_gauge!("raft_stalled", "1 while this node makes no progress for this cause");
+        describe_counter!(
+            "raft_stall_step_downs_total",
+            "Times that this node has given up or offered its leadership because of a stall"
+        );
+        describe_gauge!("raft_peer_up", "1 while small and large messages get through to a peer");
         describe_gauge!("raft_commit_index", "The last log index known to be committed");
         describe_gauge!("raft_applied_index", "The last log index in the state machine");
         describe_gauge!(

@@ -15,6 +15,7 @@ mod safety;
 mod saved_state;
 mod shutdown;
 mod snapshots;
+mod stalls;
 mod synced_state;
 mod synced_storm;
 mod three_nodes;

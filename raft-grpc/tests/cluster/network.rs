@@ -211,6 +211,10 @@ pub(crate) struct Proxy {
     pub(crate) is_frozen: Arc<AtomicBool>,
     /// Blocks the replies only.
     is_mute: Arc<AtomicBool>,
+    /// Blocks a connection from its first large packet on, as a wrong MTU does.
+    pub(crate) loses_large_packets: Arc<AtomicBool>,
+    /// Limits each connection to 1 Mbit/s.
+    pub(crate) is_slow: Arc<AtomicBool>,
 }
 
 impl Proxy {
@@ -220,6 +224,8 @@ impl Proxy {
         let is_frozen = Arc::new(AtomicBool::new(false));
         let is_mute = Arc::new(AtomicBool::new(false));
         let (frozen, mute) = (Arc::clone(&is_frozen), Arc::clone(&is_mute));
+        let [loses_large_packets, is_slow] = <[Arc<AtomicBool>; 2]>::default();
+        let narrow = [Arc::clone(&loses_large_packets), Arc::clone(&is_slow)];
         // The threads end with the test process, or with their connections.
         std::thread::spawn(move || {
             for from in listener.incoming().filter_map(Result::ok) {
@@ -229,24 +235,34 @@ impl Proxy {
                 let (Ok(from_back), Ok(to_back)) = (from_back, to_back) else { continue };
                 let there = vec![Arc::clone(&frozen)];
                 let back = vec![Arc::clone(&frozen), Arc::clone(&mute)];
-                std::thread::spawn(move || pass(from, to, &there));
-                std::thread::spawn(move || pass(to_back, from_back, &back));
+                let narrow = narrow.clone();
+                std::thread::spawn(move || pass(from, to, &there, &narrow));
+                std::thread::spawn(move || pass(to_back, from_back, &back, &Default::default()));
             }
         });
-        Self { address, is_frozen, is_mute }
+        Self { address, is_frozen, is_mute, loses_large_packets, is_slow }
     }
 }
 
 /// Forwards bytes while no flag in `kept_back` is set.
-fn pass(mut from: TcpStream, mut to: TcpStream, kept_back: &[Arc<AtomicBool>]) {
-    let wait = || {
-        while kept_back.iter().any(|it| it.load(Ordering::Relaxed)) {
+fn pass(
+    mut from: TcpStream,
+    mut to: TcpStream,
+    kept_back: &[Arc<AtomicBool>],
+    [loses_large, is_slow]: &[Arc<AtomicBool>; 2],
+) {
+    let is_set = |flag: &Arc<AtomicBool>| flag.load(Ordering::Relaxed);
+    let wait = |length| {
+        while kept_back.iter().any(is_set) || length > 1450 && is_set(loses_large) {
             std::thread::sleep(Duration::from_millis(5));
         }
     };
     let mut buffer = [0; 64 << 10];
     while let Ok(length @ 1..) = from.read(&mut buffer) {
-        wait();
+        wait(length);
+        if is_set(is_slow) {
+            std::thread::sleep(Duration::from_micros(8 * length as u64));
+        }
         if to.write_all(&buffer[..length]).is_err() {
             break;
         }

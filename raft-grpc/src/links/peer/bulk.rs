@@ -1,6 +1,7 @@
 //! The connections for large data: log entries and snapshot chunks. They exist only while the link
 //! for urgent messages is connected, and that link detects the loss of the peer.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use raft_core::Envelope;
@@ -8,7 +9,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::linger::Linger;
 use super::{LinkTask, Request, request, unless_ended};
-use crate::links::connect::{BULK_KEEPALIVE_TIMEOUT, LinkError};
+use crate::links::connect::LinkError;
 use crate::links::wire;
 
 /// How long the connection for snapshot chunks stays open without any chunk.
@@ -37,7 +38,10 @@ impl LinkTask {
     }
 
     async fn connect_and_send_entries(&mut self) -> Result<std::convert::Infallible, LinkError> {
-        let ((requests, mut replies), _) = self.connect(BULK_KEEPALIVE_TIMEOUT).await?;
+        let state = Arc::clone(&self.state);
+        state.entries.start();
+        let timer = Some(&state.entries);
+        let ((requests, mut replies), _) = self.connect(timer).await?;
         self.backoff.reset();
         let mut linger = Linger::default();
         loop {
@@ -49,7 +53,7 @@ impl LinkTask {
                     linger.next(&mut self.queue).await.ok_or(LinkError::Closed)?,
                 ))
             };
-            let (room, (notice, first)) = unless_ended(&mut replies, next).await??;
+            let (room, (notice, first)) = unless_ended(&mut replies, timer, next).await??;
             // The frame may take long to arrive, so it has no clock.
             let envelopes = self.with_waiting(notice.into_iter().chain([first]));
             let frame = wire::Frame { envelopes, ..wire::Frame::default() };
@@ -68,6 +72,7 @@ impl LinkTask {
                     _ = connected.changed() => Err(LinkError::Closed),
                     end = self.connect_and_send_pieces(first) => end,
                 };
+                self.state.pieces.reset(false);
                 match end {
                     Ok(()) => tracing::debug!(target: "raft_grpc::peer::bulk", %node, "no snapshot for {peer} any more"),
                     Err(why) => {
@@ -82,7 +87,9 @@ impl LinkTask {
     }
 
     async fn connect_and_send_pieces(&mut self, first: Envelope) -> Result<(), LinkError> {
-        let ((requests, mut replies), _) = self.connect(BULK_KEEPALIVE_TIMEOUT).await?;
+        let state = Arc::clone(&self.state);
+        let timer = Some(&state.pieces);
+        let ((requests, mut replies), _) = self.connect(timer).await?;
         self.backoff.reset();
         let mut next = Some(first);
         while let Some(piece) = next {
@@ -90,10 +97,10 @@ impl LinkTask {
             // The frame may take long to arrive, so it has no clock.
             let frame =
                 request(Request::Frame(wire::Frame { envelopes, ..wire::Frame::default() }));
-            let sent = unless_ended(&mut replies, requests.send(frame)).await?;
+            let sent = unless_ended(&mut replies, timer, requests.send(frame)).await?;
             sent.map_err(|_| LinkError::Closed)?;
             let waiting = tokio::time::timeout(PIECES_IDLE, self.queue.recv());
-            next = unless_ended(&mut replies, waiting).await?.ok().flatten();
+            next = unless_ended(&mut replies, timer, waiting).await?.ok().flatten();
         }
         Ok(())
     }

@@ -118,7 +118,7 @@ pub struct Addresses {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PeerReply {
-    #[prost(oneof = "peer_reply::Content", tags = "1")]
+    #[prost(oneof = "peer_reply::Content", tags = "1, 2")]
     pub content: ::core::option::Option<peer_reply::Content>,
 }
 /// Nested message and enum types in `PeerReply`.
@@ -127,8 +127,14 @@ pub mod peer_reply {
     pub enum Content {
         #[prost(message, tag = "1")]
         Welcome(super::Welcome),
+        #[prost(message, tag = "2")]
+        Receipt(super::Receipt),
     }
 }
+/// Bytes have arrived on this connection since the last receipt, though perhaps no whole frame. Sent up to five times a
+/// second, if the request and the response both have the metadata key `raft-receipts`.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Receipt {}
 /// All messages that had queued up, in order. At most 4 MiB.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Frame {
@@ -1330,4 +1336,4 @@ pub mod raft_server {
 }
 /// The CRC-32C of `proto/raft.proto`.
 #[cfg(test)]
-pub(crate) const CHECKSUM: u32 = 878956887;
+pub(crate) const CHECKSUM: u32 = 2663905625;

@@ -1,0 +1,164 @@
+//! The watchdog: health is progress. A heartbeat shows that a small packet arrived, not that entries
+//! replicate or apply. A leader that makes no progress gives up its role if another node could do
+//! better, and then lets the others campaign first.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use raft_core::{Instant as Moment, LogIndex, NodeId, RoleKind, Status};
+
+use super::Driver;
+use crate::status::Stall;
+
+const CHECK_INTERVAL: Duration = Duration::from_millis(100);
+
+/// The shortest standstill that counts as a stall.
+const PATIENCE_MIN: Duration = Duration::from_secs(2);
+
+/// How many election timeouts a stall lasts at least, and a sick node leaves to other candidates.
+const TIMEOUTS: u32 = 4;
+
+/// A standstill that no other node would avoid counts as a stall after this multiple of the patience.
+const SHARED_STALL_FACTOR: u32 = 3;
+
+/// How long a node that has stepped down lets the others campaign first. It cannot tell whether its
+/// entries would get through again.
+const PROBATION: Duration = Duration::from_secs(60);
+
+/// Watches the commit index and the applied index of a node.
+#[derive(Debug)]
+pub(crate) struct Watchdog {
+    election_timeout: Duration,
+    due: Moment,
+    commit: Option<Standstill>,
+    apply: Option<Standstill>,
+    /// What the other nodes have reported as applied since the last check.
+    peers_applied: BTreeMap<NodeId, LogIndex>,
+    /// When another node was first seen to have applied what this one waits for.
+    overtaken_at: Option<Moment>,
+    stepped_down_at: Option<Moment>,
+}
+
+/// An index that has not moved, though it had a goal.
+#[derive(Clone, Copy, Debug)]
+struct Standstill {
+    index: LogIndex,
+    goal: LogIndex,
+    since: Moment,
+}
+
+impl Standstill {
+    fn next(before: Option<Self>, index: LogIndex, goal: LogIndex, now: Moment) -> Option<Self> {
+        let new = Self { index, goal, since: now };
+        (index < goal).then(|| before.filter(|it| it.index == index).unwrap_or(new))
+    }
+}
+
+impl Watchdog {
+    pub(crate) fn new(election_timeout: Duration) -> Self {
+        Self {
+            election_timeout,
+            due: Moment::default(),
+            commit: None,
+            apply: None,
+            peers_applied: BTreeMap::new(),
+            overtaken_at: None,
+            stepped_down_at: None,
+        }
+    }
+
+    pub(super) fn note_applied(&mut self, peer: NodeId, index: LogIndex) {
+        self.peers_applied.insert(peer, index);
+    }
+
+    fn head_start(&self) -> Duration {
+        self.election_timeout.saturating_mul(TIMEOUTS)
+    }
+
+    fn patience(&self) -> Duration {
+        self.head_start().max(PATIENCE_MIN)
+    }
+
+    fn has_outlasted_all(&self, standstill: Standstill, now: Moment) -> bool {
+        now.since(standstill.since) >= self.patience().saturating_mul(SHARED_STALL_FACTOR)
+    }
+
+    /// If the state machine hangs: the nodes that have applied what it waits for.
+    fn check_apply(&mut self, now: Moment, status: &Status) -> Option<Vec<NodeId>> {
+        let peers_applied = std::mem::take(&mut self.peers_applied);
+        // A restore shows no progress until it ends.
+        let is_restoring = status.snapshot.is_some_and(|it| it.position.index > status.applied);
+        let goal = if is_restoring { status.applied } else { status.commit };
+        self.apply = Standstill::next(self.apply, status.applied, goal, now);
+        let Some(standstill) = self.apply.filter(|it| it.since < now) else {
+            self.overtaken_at = None;
+            return None;
+        };
+        let ahead = peers_applied.into_iter().filter(|(_, index)| *index >= standstill.goal);
+        let ahead: Vec<_> = ahead.map(|(peer, _)| peer).collect();
+        self.overtaken_at = self.overtaken_at.or((!ahead.is_empty()).then_some(now));
+        // An entry may be slow everywhere, so this node gets twice the time that the fastest took.
+        let is_late = |at: Moment| now.since(at) >= self.patience().max(at.since(standstill.since));
+        if self.overtaken_at.is_some_and(is_late) {
+            return Some(ahead);
+        }
+        self.has_outlasted_all(standstill, now).then(Vec::new)
+    }
+
+    /// Why the commit index of a leader stands still, if it does.
+    fn check_commit(
+        &mut self,
+        now: Moment,
+        status: &Status,
+        is_stalled: impl Fn(NodeId) -> bool,
+    ) -> Option<Stall> {
+        let goal = if status.role == RoleKind::Leader { status.last.index } else { status.commit };
+        self.commit = Standstill::next(self.commit, status.commit, goal, now);
+        let standstill = self.commit.filter(|it| now.since(it.since) >= self.patience())?;
+        let gets_entries = |id| id == status.id || is_active(status, id) && !is_stalled(id);
+        if !status.membership.is_quorum(gets_entries) {
+            return Some(Stall::Replication);
+        }
+        self.has_outlasted_all(standstill, now).then_some(Stall::Commit)
+    }
+}
+
+/// Whether this peer answers the heartbeats of the leader.
+fn is_active(leader: &Status, id: NodeId) -> bool {
+    leader.peers.iter().any(|peer| peer.id == id && peer.recently_active)
+}
+
+impl Driver {
+    /// Publishes whether this node makes progress, and has it give way if not.
+    pub(super) fn watch_progress(&mut self, now: Moment) {
+        if now < self.watchdog.due {
+            return;
+        }
+        self.watchdog.due = now.after(CHECK_INTERVAL);
+        let status = self.node.status();
+        let ahead = self.watchdog.check_apply(now, &status);
+        let stall = self.watchdog.check_commit(now, &status, |id| self.links.is_stalled(id));
+        let node = status.id;
+        self.publisher.set_stall(stall.or(ahead.as_ref().map(|_| Stall::Apply)));
+
+        // The others must be a majority: a shorter log does not get this node's vote.
+        let can_be_replaced = status.membership.is_quorum(|id| is_active(&status, id));
+        if stall == Some(Stall::Replication) && can_be_replaced {
+            tracing::warn!(%node, "steps down, so that a node whose entries get through leads");
+            self.publisher.count_step_down(Stall::Replication);
+            self.node.step_down(now);
+            self.watchdog.stepped_down_at = Some(now);
+        } else if let Some(to) = (ahead.iter().flatten())
+            .find_map(|&to| self.node.transfer_leadership(now, Some(to)).ok())
+        {
+            tracing::warn!(%node, "its state machine hangs: {to} is to lead");
+            self.publisher.count_step_down(Stall::Apply);
+        }
+
+        let on_probation = self.watchdog.stepped_down_at.filter(|at| now.since(*at) < PROBATION);
+        if self.node.role().0 != RoleKind::Leader && (ahead.is_some() || on_probation.is_some()) {
+            let leaderless_from = self.node.led_until().max(on_probation.unwrap_or_default());
+            self.node.campaign_from(leaderless_from.after(self.watchdog.head_start()));
+        }
+    }
+}

@@ -1,0 +1,59 @@
+//! Receipts: the receiver of large data tells the sender that bytes still arrive. So the sender can
+//! tell a slow connection, on which one message takes seconds, from one that is stuck.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use tokio::sync::mpsc;
+use tokio::time::{Instant, sleep};
+use tonic::Status;
+
+use crate::links::wire;
+use crate::links::wire::peer_reply::Content;
+
+/// The metadata key with which a caller asks for receipts, and the callee promises them.
+pub(crate) const RECEIPTS: &str = "raft-receipts";
+
+const INTERVAL: Duration = Duration::from_millis(200);
+
+/// A connection without a receipt for this long is stalled. An idle one has keepalive pings.
+const STALLED_AFTER: Duration = Duration::from_millis(2500);
+
+/// Sends a receipt for each interval in which `has_read` was set.
+pub(crate) async fn send_receipts(
+    has_read: &AtomicBool,
+    replies: &mpsc::Sender<Result<wire::PeerReply, Status>>,
+) -> std::convert::Infallible {
+    loop {
+        sleep(INTERVAL).await;
+        if has_read.swap(false, Ordering::Relaxed) {
+            let content = Some(Content::Receipt(wire::Receipt {}));
+            let _ = replies.try_send(Ok(wire::PeerReply { content })); // A queued one says the same.
+        }
+    }
+}
+
+/// Since when a connection waits for a receipt, if it expects any.
+#[derive(Debug, Default)]
+pub(crate) struct ReceiptTimer(Mutex<Option<Instant>>);
+
+impl ReceiptTimer {
+    /// Starts the timer, unless it runs.
+    pub(crate) fn start(&self) {
+        self.since().get_or_insert_with(Instant::now);
+    }
+
+    /// Starts the timer anew, or stops it.
+    pub(crate) fn reset(&self, runs: bool) {
+        *self.since() = runs.then(Instant::now);
+    }
+
+    pub(crate) fn is_overdue(&self) -> bool {
+        self.since().is_some_and(|since| since.elapsed() >= STALLED_AFTER)
+    }
+
+    fn since(&self) -> MutexGuard<'_, Option<Instant>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
