@@ -29,7 +29,7 @@ use crate::commands::{
 };
 use crate::edge::protection::{self, KeyArgs};
 use crate::exit::{BAD_USAGE, DISK_FAILURE, FAILED, Failure, REFUSED_FOR_SAFETY};
-use crate::node::{self, NodeArgs, NodeError};
+use crate::node::{self, NodeError, NodeOptions};
 
 mod config_file;
 mod generated;
@@ -97,7 +97,7 @@ enum Command {
     Cluster(ClusterArgs),
     /// Run a node of a cluster; without options, one that is a cluster by itself
     #[command(after_help = node::NODE_HELP)]
-    Node(Box<NodeArgs>),
+    Node(Box<NodeOptions>),
     /// Distribute requests over the nodes of a cluster
     Balancer(BalancerArgs),
     /// Show the health of a cluster and its nodes
@@ -222,13 +222,13 @@ fn run(args: &[OsString], launcher: Option<PathBuf>) -> ExitCode {
         return done;
     }
     match &cli.command {
-        Command::Node(args) => open_files::allow_for(args.connections_max),
+        Command::Node(node) => open_files::allow_for(node.args.connections_max),
         Command::Balancer(args) => open_files::allow_for(args.connections_max),
         Command::Backup(_) => open_files::allow_for(0), // It may open all files of a long log.
         _ => {}
     }
     let runtime = match &cli.command {
-        Command::Node(args) => args.threads.runtime(),
+        Command::Node(node) => node.args.threads.runtime(),
         Command::Balancer(args) => args.threads.runtime(),
         // A command blocks on files and the terminal, and its connections must go on meanwhile.
         _ => tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build(),
@@ -314,7 +314,7 @@ fn obey(cli: &Cli) -> LocalBoxFuture<'_, Result<(), Failure>> {
         Command::Watch(args) => Box::pin(commands::watch(args)),
         Command::Bench(args) => Box::pin(commands::bench(args)),
         Command::Node(args) => {
-            Box::pin(async { Ok(node::run(NodeArgs::clone(args), shutdown(cli)?).await?) })
+            Box::pin(async { Ok(node::run_with(NodeOptions::clone(args), shutdown(cli)?).await?) })
         }
         Command::Balancer(args) => {
             Box::pin(async { Ok(balancer::run(args.clone(), shutdown(cli)?).await?) })

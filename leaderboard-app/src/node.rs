@@ -18,6 +18,7 @@ use crate::edge::recorder;
 use crate::edge::server::{self, Limits};
 use crate::edge::trunk::TrunkServer;
 use crate::rest::disk_room::DiskRoom;
+use crate::rest::memory::{self, Memory};
 use crate::rest::note;
 use crate::rest::{self, Api, Rest, Streams};
 
@@ -29,7 +30,7 @@ mod season_clock;
 
 use crate::rest::erasure::Erasure;
 pub use args::NodeArgs;
-pub(crate) use args::{NODE_HELP, member, members, node_id};
+pub(crate) use args::{NODE_HELP, NodeOptions, member, members, node_id};
 
 /// How many boards clients may create, unless [`Protection::boards_max`] is set.
 const BOARDS_MAX: usize = 20_000;
@@ -132,6 +133,7 @@ fn begin_duties(api: &Arc<Api>, data_dir: PathBuf, addresses: joining::Addresses
     tokio::spawn(joining::run(api.raft.watch_status(), addresses));
     let stopping = || api.stopping.subscribe();
     tokio::spawn(api.disk.clone().watch(data_dir, stopping()));
+    tokio::spawn(memory::watch(Arc::clone(api)));
     let (erasing, until) = (Arc::clone(api), stopping());
     tokio::spawn(async move { erasing.erasure.run(until).await });
     tokio::spawn(season_clock::run(api.raft.clone(), stopping()));
@@ -170,6 +172,7 @@ impl Node {
             raft.note = own.as_deref().map(note::of_http).unwrap_or_default();
         }
         raft.note = note::with_commands(&raft.note);
+        let memory = Memory::fit(settings.protection.memory_max, &mut raft);
         let joining = joining::Addresses::of(&raft, own.clone());
         http_peers.extend(own.map(|own| (node, own)));
         let (request_timeout, data_dir) = (raft.request_timeout, raft.data_dir.clone());
@@ -188,6 +191,7 @@ impl Node {
             exports: Arc::new(Semaphore::new(rest::EXPORTS_MAX)),
             streams,
             disk: DiskRoom::default(),
+            memory,
             commands: 1.into(),
             cluster_id: OnceLock::new(),
             erasure: Erasure::new(raft.clone()),
@@ -293,7 +297,15 @@ async fn hand_over(raft: &RaftHandle<Leaderboard>) {
 /// # Errors
 /// As [`Node::start`] and [`Node::run_until`], and if the options contradict each other.
 pub async fn run(args: NodeArgs, shutdown: impl Future<Output = ()>) -> Result<(), NodeError> {
-    let settings = args.into_settings().await?;
+    run_with(NodeOptions { args, memory_max: None }, shutdown).await
+}
+
+/// The same as [`run`], with all options.
+pub(crate) async fn run_with(
+    options: NodeOptions,
+    shutdown: impl Future<Output = ()>,
+) -> Result<(), NodeError> {
+    let settings = options.into_settings().await?;
     tracing::info!("the data is in {}", settings.raft.data_dir.display());
     // A signal during a long recovery must not wait for its end.
     let mut shutdown = std::pin::pin!(shutdown);

@@ -37,12 +37,14 @@ mod cluster;
 mod cursor;
 mod description;
 pub(crate) mod disk_room;
+mod download;
 pub(crate) mod erasure;
 mod events;
 mod freshness;
 #[cfg(any(test, fuzzing))]
 pub(crate) mod hostile;
 mod level;
+pub(crate) mod memory;
 mod metrics;
 mod names;
 pub(crate) mod note;
@@ -97,6 +99,8 @@ pub(crate) struct Api {
     pub(crate) streams: Arc<Streams>,
     /// The free space on the disk.
     pub(crate) disk: DiskRoom,
+    /// The bound on memory.
+    pub(crate) memory: memory::Memory,
     /// The newest version of commands that all members have been seen to know.
     pub(crate) commands: AtomicU32,
     /// The id of the cluster as a header, once it is known. It never changes.

@@ -5,6 +5,7 @@ use std::io::Write as _;
 use clap::error::ErrorKind;
 
 use super::*;
+use crate::node::NodeArgs;
 
 fn parse_words(words: &str) -> Result<Cli, clap::Error> {
     parse(&words.split_whitespace().map(OsString::from).collect::<Vec<_>>())
@@ -12,7 +13,7 @@ fn parse_words(words: &str) -> Result<Cli, clap::Error> {
 
 fn node_of(words: &str) -> NodeArgs {
     match parse_words(words).unwrap().command {
-        Command::Node(args) => *args,
+        Command::Node(node) => node.args,
         _ => panic!("asked for a node"),
     }
 }
@@ -115,7 +116,8 @@ fn a_configuration_file_gives_defaults_and_flags_win() {
     let path = file.path().display();
     let cli = parse_words(&format!("leaderboard node --config {path} --http 0.0.0.0:99")).unwrap();
     assert_eq!(cli.common.log_format, LogFormat::Json);
-    let Command::Node(args) = cli.command else { panic!("asked for a node") };
+    let Command::Node(node) = cli.command else { panic!("asked for a node") };
+    let args = node.args;
     assert_eq!(args.id.get(), 2);
     assert_eq!(args.data_dir, PathBuf::from("from file"));
     assert_eq!(args.peers.len(), 2);

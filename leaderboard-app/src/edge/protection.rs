@@ -72,6 +72,9 @@ pub struct Protection {
     /// The maximum number of boards that clients may create at a node; 20,000 if `None`. A board
     /// takes about 10 kB without any player. Use the same value on all nodes.
     pub boards_max: Option<usize>,
+    /// The bytes of memory that a node may use; near them, writes that add players or boards are
+    /// refused. If `None`, the limit of the process, its cgroup or the machine.
+    pub memory_max: Option<u64>,
 }
 
 /// The clients that may send requests.

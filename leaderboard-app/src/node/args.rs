@@ -223,6 +223,25 @@ pub struct NodeArgs {
     pub threads: Threads,
 }
 
+/// All options of `leaderboard node`. New ones go here, because programs construct [`NodeArgs`].
+#[derive(Clone, Debug, clap::Args)]
+pub(crate) struct NodeOptions {
+    #[command(flatten)]
+    pub(crate) args: NodeArgs,
+    /// Memory that this node may use (bytes, KiB, MiB, GiB). Near the smallest limit of all members, writes
+    /// that add players or boards are refused [default: the limit of the cgroup, the process or the machine]
+    #[arg(long, env = "LEADERBOARD_MEMORY_MAX", value_name = "SIZE", value_parser = size)]
+    pub(crate) memory_max: Option<u64>,
+}
+
+impl NodeOptions {
+    pub(super) async fn into_settings(self) -> Result<NodeSettings, NodeError> {
+        let mut settings = self.args.into_settings().await?;
+        settings.protection.memory_max = self.memory_max;
+        Ok(settings)
+    }
+}
+
 /// How long the first start of a cluster waits for the other nodes: a restarted machine may take
 /// that long until its node answers.
 const FOUNDING_PATIENCE: Duration = Duration::from_secs(30);

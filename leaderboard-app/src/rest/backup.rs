@@ -1,34 +1,28 @@
 //! `GET /v1/backup`: the whole state, as a backup file.
 
-use std::io::{self, Write};
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use bytes::Bytes;
 use http::HeaderValue;
 use http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
 use leaderboard_app_state::backup::{self, Head};
 use leaderboard_app_state::leaderboard::Leaderboard;
 use leaderboard_app_state::snapshot::Captured;
 use raft_grpc::{LogPosition, MissingLog, RaftHandle, StateMachine as _, Timestamp};
-use tokio::sync::mpsc;
 
-use super::events::body_of;
+use super::download::Slot;
 use super::freshness::{self, Freshness};
 use super::openapi::Document;
 use super::params::Params;
 use super::problem::{Code, Problem};
 use super::request::Deadline;
 use super::{Api, reflects};
-use crate::edge::body::{Body, Request, Response};
+use crate::edge::body::{Request, Response};
 use crate::edge::headers::CONSISTENCY;
 use crate::routes;
 
 /// Maximum number of backups at once: each keeps its version of the state until it is sent.
 pub(crate) const BACKUPS_MAX: usize = 2;
-
-/// Maximum number of pieces that wait for a client; each has 64 KiB.
-const PIECES_MAX: usize = 4;
 
 /// Sends all writes that were acknowledged before the request. A request may accept this node's own
 /// state instead, which needs no majority. Other requests do not wait for it.
@@ -36,10 +30,7 @@ pub(crate) async fn backup(api: Arc<Api>, request: Request) -> Result<Response, 
     let mut params = Params::of_query(request.uri().query(), &[freshness::PARAMETER])?;
     let freshness = Freshness::of(request.headers(), &mut params)?;
     let deadline = Deadline::of(request.headers(), api.request_timeout)?;
-    let Ok(place) = Arc::clone(&api.backups).try_acquire_owned() else {
-        let detail = format!("{BACKUPS_MAX} backups are in progress at this node.");
-        return Err(Problem::try_again(Code::Overloaded, detail));
-    };
+    let slot = Slot::take(&api, &api.backups, BACKUPS_MAX, "backups")?;
     let (position, latest, state, level) = {
         let (state, level) = freshness.state(&api, deadline).await?;
         (state.applied(), state.latest(), state.capture(), level)
@@ -60,15 +51,7 @@ pub(crate) async fn backup(api: Arc<Api>, request: Request) -> Result<Response, 
     let taken = Timestamp(u64::try_from(since_epoch.as_millis()).unwrap_or_default());
     // The leader's clock may be ahead.
     let head = Head { cluster: status.cluster, position, taken: taken.max(latest) };
-    let (mut to, body) = Pieces::of_body();
-    tokio::task::spawn_blocking(move || {
-        let _place = place;
-        // If the client disconnects, the backup ends. Its hash reveals a file that ends too early.
-        if let Err(error) = backup::write(&head, &state, &mut to) {
-            tracing::debug!(%error, "a backup was interrupted");
-        }
-    });
-    let mut response = Response::new(body);
+    let mut response = Response::new(slot.send(move |to| backup::write(&head, &state, to)));
     reflects(&mut response, position);
     let headers = response.headers_mut();
     headers.insert(CONSISTENCY, level.header());
@@ -109,29 +92,4 @@ pub(super) fn describe(document: &mut Document) {
         .fresh_as_asked()
         .answers_with("application/octet-stream", "The file")
         .end();
-}
-
-/// Blocks the writing thread until the client accepts more.
-pub(super) struct Pieces {
-    to: mpsc::Sender<Bytes>,
-}
-
-impl Pieces {
-    /// A body, and what its bytes are written to.
-    pub(super) fn of_body() -> (Self, Body) {
-        let (to, pieces) = mpsc::channel(PIECES_MAX);
-        (Self { to }, body_of(pieces))
-    }
-}
-
-impl Write for Pieces {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let sent = self.to.blocking_send(Bytes::copy_from_slice(bytes));
-        sent.map_err(|_| io::Error::from(io::ErrorKind::BrokenPipe))?;
-        Ok(bytes.len())
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
-    }
 }

@@ -22,6 +22,7 @@ use super::request::Deadline;
 use super::{Api, events, json};
 use crate::edge::body::{Request, Response};
 use crate::rest::disk_room::Room;
+use crate::rest::memory::Usage;
 use crate::rest::note;
 use crate::routes;
 
@@ -57,6 +58,7 @@ struct Cluster {
     log: Log,
     /// The disk with the data directory, if the system reports it.
     disk: Option<Disk>,
+    memory: Usage,
     queues: Queues,
     /// The most recent events, the newest last.
     events: Vec<Value>,
@@ -236,6 +238,7 @@ pub(crate) async fn cluster(api: Arc<Api>, request: Request) -> Result<Response,
         boards_ahead_seconds: ahead.as_secs(),
         log: Log::of(&status.log, api.raft.missing_log(), applied),
         disk: api.disk.last().map(Disk::from),
+        memory: api.memory.usage(),
         queues: Queues::of(&status.queues),
         events: events::last(&api),
         cluster: status.cluster,
@@ -419,6 +422,7 @@ impl Cluster {
                 repairs: 0,
             },
             disk: Some(Disk { free_bytes: 80 << 30, total_bytes: 100 << 30 }),
+            memory: Usage { used_bytes: 300 << 20, max_bytes: 4 << 30, full: false },
             queues: Queues::of(&QueueDepths::default()),
             events: Vec::new(),
         }

@@ -11,6 +11,12 @@ const HTTP: &str = "http=";
 /// The key of the newest version of commands that the node knows: see [`commands`].
 const COMMANDS: &str = "commands=";
 
+/// The key of the node's limit on memory, in bytes.
+const MEMORY: &str = "memory=";
+
+/// The longest note that [`NodeConfig::note`] allows.
+const BYTES_MAX: usize = 256;
+
 /// The note of a node with this HTTP address.
 pub(crate) fn of_http(address: &str) -> String {
     format!("{HTTP}{address}")
@@ -31,6 +37,17 @@ pub(crate) fn with_commands(note: &str) -> String {
 pub(crate) fn commands(note: &str) -> u32 {
     let version = note.split(' ').find_map(|word| word.strip_prefix(COMMANDS));
     version.and_then(|version| version.parse().ok()).unwrap_or(1)
+}
+
+/// Adds the limit on this node's memory to its note, if there is room.
+pub(crate) fn with_memory_max(note: &str, bytes: u64) -> String {
+    let longer = format!("{note} {MEMORY}{bytes}");
+    if longer.len() <= BYTES_MAX { longer } else { note.to_owned() }
+}
+
+/// The limit on the memory of the node with this note, if it tells one.
+pub(crate) fn memory_max(note: &str) -> Option<u64> {
+    note.split(' ').find_map(|word| word.strip_prefix(MEMORY))?.parse().ok()
 }
 
 /// The address where others reach the HTTP port of a node. If the node listens at a wildcard

@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use http::StatusCode;
 use http::header::IF_MATCH;
+use leaderboard_app_state::board::Submission;
 use leaderboard_app_state::idempotency::{Idempotency, IdempotencyKey};
+use leaderboard_app_state::log::change::Change;
 use leaderboard_app_state::log::command::{AddVote, Command};
 use leaderboard_app_state::reply::{Outcome, Reply};
 use leaderboard_app_state::types::{BoardId, Player, Score};
@@ -18,7 +20,7 @@ use super::openapi::Document;
 use super::params::Params;
 use super::problem::{Code, Problem};
 use super::request::{self, Deadline, Media};
-use super::{Api, json, mark_replayed, names, reflects};
+use super::{Api, json, mark_replayed, memory, names, reflects};
 use crate::edge::body::{Request, Response};
 use crate::routes;
 
@@ -48,6 +50,10 @@ pub(crate) async fn add_vote(api: Arc<Api>, request: Request) -> Result<Response
     }
     let has_key = vote.idempotency.is_some();
     let player = vote.player.clone();
+    let score = Submission { player: player.as_str(), score: vote.delta, metadata: None };
+    let change = Change::Submit { board: vote.board.as_str(), season: None, scores: vec![score] };
+    let key = vote.idempotency.as_ref().map(|idempotency| &idempotency.key);
+    let _admitted = memory::admit(&api, &change, key, deadline).await?;
     let command = Command::AddVote(vote).encode();
     let applied = api.raft.propose_within(command, deadline.left()).await;
     let applied = applied.map_err(|error| Problem::of_write(&error, has_key))?;

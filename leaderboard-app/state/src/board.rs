@@ -192,8 +192,14 @@ impl BoardState {
         }
     }
 
-    fn rankings(&self) -> impl Iterator<Item = &Standings> {
+    /// The rankings in which a submission counts.
+    pub(crate) fn rankings(&self) -> impl Iterator<Item = &Standings> {
         std::iter::once(&self.all_time).chain(self.open.iter().map(|season| &season.standings))
+    }
+
+    /// All rankings, including those of ended seasons.
+    pub(crate) fn all_rankings(&self) -> impl Iterator<Item = &Standings> {
+        self.rankings().chain(self.ended.iter().map(|season| &season.standings))
     }
 
     fn all_rankings_mut(&mut self) -> impl Iterator<Item = &mut Standings> {

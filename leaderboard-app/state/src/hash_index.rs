@@ -42,6 +42,9 @@ const fn number(slot: Slot) -> u32 {
 }
 
 impl HashIndex {
+    /// The most memory that a number takes.
+    pub(crate) const NUMBER_BYTES: usize = 13;
+
     /// The number with this hash for which `is_it` holds.
     pub(crate) fn find(&self, hash: u64, is_it: impl Fn(u32) -> bool) -> Option<u32> {
         let shard = self.shards.get(shard_of(hash))?;

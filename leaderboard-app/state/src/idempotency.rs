@@ -227,6 +227,19 @@ impl IdempotencyTable {
         self.digest.and(self.batches.digest())
     }
 
+    /// An estimate of the memory of the table.
+    pub(crate) fn bytes(&self) -> usize {
+        self.records.bytes() + self.len() * HashIndex::NUMBER_BYTES + self.batches().bytes()
+    }
+
+    /// Whether anything was decided under this key, so that a command with it changes nothing.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn knows(&self, key: &IdempotencyKey) -> bool {
+        let (hash, key) = (self.hasher.hash_one(key.as_str()), key.as_str());
+        self.find(hash, key).is_some() || self.batches.find(hash, key).is_some()
+    }
+
     /// Looks up the record of a request with several scores.
     pub(crate) fn look_up_batch(&self, asked: Asked<'_>) -> Option<&Batch> {
         let batch = self.batches.find(self.hasher.hash_one(asked.key), asked.key)?;

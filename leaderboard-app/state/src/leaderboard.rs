@@ -24,8 +24,10 @@ use crate::log::change::{self, Change, ChangeCommand, Presence};
 use crate::log::command::{self, Vote};
 use crate::log::condition::Condition;
 use crate::log::{VERSION, VERSION_2};
+use crate::ranking::collector::Collector;
 use crate::ranking::history::Recent;
 use crate::ranking::names::Names;
+use crate::ranking::standings::Standings;
 use crate::reply::{Outcome, Refusal, Replies, Reply};
 use crate::rules::{Rules, RulesChange};
 use crate::types::{BoardId, Player};
@@ -37,6 +39,7 @@ pub const BOARDS_MAX: usize = 1000;
 #[derive(Clone, Debug)]
 pub struct Leaderboard {
     names: Names,
+    collector: Collector,
     boards: BTreeMap<BoardId, BoardState>,
     keys: IdempotencyTable,
     time: BoardTime,
@@ -75,9 +78,20 @@ impl Leaderboard {
         time: BoardTime,
     ) -> Self {
         let (agreement, latest) = (Agreement::default(), Timestamp::default());
-        let recent = Arc::default();
+        let (recent, collector) = (Arc::default(), Collector::new(&names));
         let (restores, last_removal) = (0, LogIndex(0));
-        Self { names, boards, keys, time, agreement, recent, latest, restores, last_removal }
+        Self {
+            names,
+            collector,
+            boards,
+            keys,
+            time,
+            agreement,
+            recent,
+            latest,
+            restores,
+            last_removal,
+        }
     }
 
     /// The names of players, and the state of each board, in the order of their names.
@@ -267,6 +281,7 @@ impl Leaderboard {
         };
         if outcomes.as_ref().is_err_and(removes) {
             self.last_removal = position.index;
+            self.collector.one_has_left();
         }
         if let Some(asked) = asked {
             let all = outcomes.as_ref().map_or_else(std::slice::from_ref, Vec::as_slice);
@@ -367,6 +382,7 @@ impl Leaderboard {
             }
             Change::RenamePlayer { player, to } => self.rename_player(player, to, by),
             Change::Turn => {
+                self.collector.many_have_left();
                 for board in self.boards.values_mut() {
                     board.turn(by);
                 }
@@ -426,7 +442,13 @@ impl Leaderboard {
             if presence == Presence::Absent {
                 return Err(Refusal::BoardExists);
             }
+            let players =
+                |board: &BoardState| board.all_rankings().map(Standings::len).sum::<u64>();
+            let before = players(board);
             let changed = board.change(&self.names, rules, dropped_max, by);
+            if players(board) < before {
+                self.collector.many_have_left();
+            }
             return changed.map(|()| Outcome::BoardChanged);
         }
         if presence == Presence::Present {
@@ -450,6 +472,7 @@ impl Leaderboard {
             None => Outcome::UnknownBoard,
             Some(board) => {
                 discard(board);
+                self.collector.many_have_left();
                 Outcome::BoardDeleted
             }
         }
@@ -512,11 +535,13 @@ impl StateMachine for Leaderboard {
     fn apply(&mut self, entry: &AppliedEntry) -> Bytes {
         let AppliedEntry { position, timestamp, command, .. } = entry;
         self.latest = self.latest.max(*timestamp);
-        if command::is_vote(command) {
+        let reply = if command::is_vote(command) {
             self.apply_command(*position, *timestamp, command).encode()
         } else {
             self.apply_change(*position, *timestamp, command).encode()
-        }
+        };
+        self.collector.step(&mut self.names, &self.boards, &self.recent);
+        reply
     }
 
     fn snapshot(&self) -> Capture {

@@ -9,6 +9,7 @@
 //! | [`idempotency`] | idempotency keys, which make writes exactly-once |
 //! | [`log`], [`reply`] | the commands in the log, and the replies to them |
 //! | [`encoding`], [`snapshot`], [`backup`] | the state as bytes, and its digest |
+//! | [`memory`] | how much memory the state takes, and which writes add to it |
 //! | [`agreement`] | whether all nodes have the same state |
 //!
 //! `leaderboard-app` re-exports the stable API. The rest is public for that crate alone.
@@ -27,6 +28,8 @@ mod hash_index;
 pub mod idempotency;
 pub mod leaderboard;
 pub mod log;
+#[doc(hidden)]
+pub mod memory;
 pub mod ranking;
 pub mod reply;
 pub mod rules;

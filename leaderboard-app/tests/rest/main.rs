@@ -14,6 +14,7 @@ mod freshness;
 #[path = "../common/hostile.rs"]
 mod hostile;
 mod interface;
+mod memory;
 mod openapi;
 mod operations;
 mod page;

@@ -75,10 +75,11 @@ pub(crate) enum Code {
     LeaderChanged,
     Interrupted,
     DeadlinePassed,
+    MemoryFull,
 }
 
 /// The status, word and title of each code, in the order of the codes.
-const TABLE: [(Code, StatusCode, &str, &str); 66] = [
+const TABLE: [(Code, StatusCode, &str, &str); 67] = [
     (Code::MalformedRequest, S::BAD_REQUEST, "malformed_request", "The request is malformed"),
     (Code::MalformedJson, S::BAD_REQUEST, "malformed_json", "The body is not JSON"),
     (
@@ -225,6 +226,7 @@ const TABLE: [(Code, StatusCode, &str, &str); 66] = [
         "The write was interrupted, its outcome is unknown",
     ),
     (Code::DeadlinePassed, S::GATEWAY_TIMEOUT, "deadline_passed", "The request timed out"),
+    (Code::MemoryFull, S::INSUFFICIENT_STORAGE, "memory_full", "The memory of a node is full"),
 ];
 
 /// A row in the wrong place does not compile.

@@ -87,6 +87,7 @@ impl ProtectionArgs {
         };
         Ok(Protection {
             boards_max: None,
+            memory_max: None,
             access,
             rate_limit,
             connections_per_client: self.connections_per_client,

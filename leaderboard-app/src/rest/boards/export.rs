@@ -6,13 +6,13 @@ use std::sync::Arc;
 use clap::ValueEnum;
 use http::HeaderValue;
 use http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
-use leaderboard_app_state::ranking::standings::CapturedScores;
+use leaderboard_app_state::ranking::standings::Lines;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::json;
 
 use super::view::{Looking, View, describe_season};
 use crate::edge::body::{Request, Response};
-use crate::rest::backup::Pieces;
+use crate::rest::download::Slot;
 use crate::rest::freshness::PARAMETER;
 use crate::rest::openapi::Document;
 use crate::rest::params::Params;
@@ -43,20 +43,10 @@ pub(super) async fn export(api: Arc<Api>, request: Request) -> Result<Response, 
             return Err(Problem::refused(Code::WrongType, detail));
         }
     };
-    let Ok(place) = Arc::clone(&api.exports).try_acquire_owned() else {
-        let detail = format!("{EXPORTS_MAX} exports are in progress at this node.");
-        return Err(Problem::try_again(Code::Overloaded, detail));
-    };
+    let slot = Slot::take(&api, &api.exports, EXPORTS_MAX, "exports")?;
     let file = |view: View<'_>| {
         let scores = view.scores.capture();
-        let (mut to, body) = Pieces::of_body();
-        tokio::task::spawn_blocking(move || {
-            let _place = place;
-            // If the client disconnects, the export ends.
-            if let Err(error) = write(&scores, format, &mut to) {
-                tracing::debug!(%error, "an export was interrupted");
-            }
-        });
+        let body = slot.send(move |to| write(&scores.into_lines(), format, to));
         let name = view.season.map(|season| format!("-{season}")).unwrap_or_default();
         let name = format!("{}{name}.{extension}", view.board.id());
         let name = utf8_percent_encode(&name, NON_ALPHANUMERIC);
@@ -70,12 +60,12 @@ pub(super) async fn export(api: Arc<Api>, request: Request) -> Result<Response, 
     looking.answer(&api, &board, file).await
 }
 
-fn write(scores: &CapturedScores, format: Format, to: &mut dyn Write) -> io::Result<()> {
+fn write(lines: &Lines, format: Format, to: &mut dyn Write) -> io::Result<()> {
     let mut piece = Vec::with_capacity(PIECE_BYTES + 1024);
-    let has_metadata = scores.rows().any(|row| row.metadata.is_some());
+    let has_metadata = lines.iter().any(|(.., metadata)| metadata.is_some());
     let mut writer = Writer::new(format, has_metadata, &mut piece);
-    for row in scores.rows() {
-        writer.row(row.player, row.place.score, row.metadata, &mut piece);
+    for (player, score, metadata) in lines.iter() {
+        writer.row(player, score, metadata, &mut piece);
         if piece.len() >= PIECE_BYTES {
             to.write_all(&piece)?;
             piece.clear();

@@ -18,7 +18,7 @@ use crate::edge::headers::IDEMPOTENCY_RECORDED;
 use crate::rest::params::Params;
 use crate::rest::problem::{Code, Problem};
 use crate::rest::request::{self, Deadline, Media};
-use crate::rest::{Api, json, mark_replayed, reflects, tags};
+use crate::rest::{Api, json, mark_replayed, memory, reflects, tags};
 
 /// The options that all changes have in common.
 pub(super) struct Writing {
@@ -90,6 +90,7 @@ impl Writing {
     /// Proposes the change, and waits until it is committed and applied.
     pub(super) async fn propose(&self, api: &Api, change: &Change<'_>) -> Result<Decided, Problem> {
         let (command, records_refusal) = self.command(api, change)?;
+        let _admitted = memory::admit(api, change, self.key.as_ref(), self.deadline).await?;
         self.decide(api, command, records_refusal).await
     }
 

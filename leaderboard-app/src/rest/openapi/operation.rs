@@ -146,6 +146,7 @@ impl<'d> Operation<'d> {
             Code::NoLeader,
             Code::Overloaded,
             Code::DiskFull,
+            Code::MemoryFull,
             Code::LogMissing,
             Code::ShuttingDown,
             Code::LeaderChanged,

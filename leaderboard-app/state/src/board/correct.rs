@@ -63,8 +63,7 @@ impl BoardState {
 
     /// Whether the player is in any ranking, including those of ended seasons.
     pub(crate) fn has(&self, player: u32) -> bool {
-        let ended = self.ended.iter().map(|season| &season.standings);
-        self.rankings().chain(ended).any(|standings| standings.place(player).is_some())
+        self.all_rankings().any(|standings| standings.place(player).is_some())
     }
 
     /// Gives a player another name in all rankings; there, nobody has it yet.

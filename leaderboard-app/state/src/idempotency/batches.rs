@@ -142,6 +142,11 @@ impl BatchRecords {
         self.rooms[0].len + self.rooms[1].len
     }
 
+    /// An estimate of the memory of the records.
+    pub(super) const fn bytes(&self) -> usize {
+        self.rooms[0].bytes + self.rooms[1].bytes + self.slots.bytes()
+    }
+
     /// All records: those of small requests, and then those of large ones, each with the oldest
     /// first.
     pub(crate) fn iter(&self) -> impl Iterator<Item = &Batch> {

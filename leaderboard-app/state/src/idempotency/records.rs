@@ -80,6 +80,11 @@ impl Records {
         self.len
     }
 
+    /// The memory of the records.
+    pub(super) fn bytes(&self) -> usize {
+        self.chunks.len() * CHUNK_BYTES
+    }
+
     /// All records, the oldest first.
     pub(crate) fn iter(&self) -> impl Iterator<Item = Record<'_>> {
         let begins = std::iter::once(self.oldest).chain(std::iter::repeat(0));

@@ -418,3 +418,12 @@ fn only_votes_and_a_few_scores_are_quick() {
         !is_quick(Change::Turn) && !is_quick(Change::RemovePlayer { board: None, player: "a" })
     );
 }
+
+impl Leaderboard {
+    /// The parts for a step of the collection of names.
+    pub(crate) fn collecting(
+        &mut self,
+    ) -> (&mut Collector, &mut Names, &BTreeMap<BoardId, BoardState>) {
+        (&mut self.collector, &mut self.names, &self.boards)
+    }
+}

@@ -22,11 +22,13 @@ type Pages<T> = Arc<[Option<Page<T>>; PAGES]>;
 #[derive(Clone, Debug)]
 pub(crate) struct ByNumber<T> {
     root: Arc<Vec<Option<Pages<T>>>>,
+    /// The size of all pages and page tables.
+    bytes: usize,
 }
 
 impl<T> Default for ByNumber<T> {
     fn default() -> Self {
-        Self { root: Arc::new(Vec::new()) }
+        Self { root: Arc::new(Vec::new()), bytes: 0 }
     }
 }
 
@@ -37,6 +39,27 @@ const fn places(number: u32) -> (usize, usize, usize) {
 }
 
 impl<T: Clone + Default> ByNumber<T> {
+    const PAGE_BYTES: usize = size_of::<[T; PAGE]>() + 2 * size_of::<usize>();
+    /// With the quarter that allocators add to a size just above a power of two.
+    const TABLE_BYTES: usize = size_of::<[Option<Page<T>>; PAGES]>() * 5 / 4;
+
+    /// The memory of the array, without what its values point to.
+    pub(crate) const fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// The first page that begins at `from` or later, with the number of its first value.
+    pub(crate) fn page_from(&self, from: usize) -> Option<(usize, &[T])> {
+        let first = from.div_ceil(PAGE);
+        let tables = self.root.iter().enumerate().skip(first / PAGES);
+        tables.filter_map(|(high, table)| Some((high * PAGES, table.as_ref()?))).find_map(
+            |(base, table)| {
+                let mut pages = table.iter().enumerate().skip(first.saturating_sub(base));
+                pages.find_map(|(middle, page)| Some(((base + middle) * PAGE, &page.as_ref()?[..])))
+            },
+        )
+    }
+
     /// The value of this number; `None` if its whole page has only default values.
     pub(crate) fn get(&self, number: u32) -> Option<&T> {
         Some(&self.page(number)?[number as usize % PAGE])
@@ -61,10 +84,41 @@ impl<T: Clone + Default> ByNumber<T> {
         if root.len() <= high {
             root.resize(high + 1, None);
         }
-        let pages = root[high].get_or_insert_with(|| Arc::new([const { None }; PAGES]));
-        let page = Arc::make_mut(pages)[middle]
-            .get_or_insert_with(|| Arc::new(std::array::from_fn(|_| T::default())));
+        let pages = root[high].get_or_insert_with(|| {
+            self.bytes += Self::TABLE_BYTES;
+            Arc::new([const { None }; PAGES])
+        });
+        let page = Arc::make_mut(pages)[middle].get_or_insert_with(|| {
+            self.bytes += Self::PAGE_BYTES;
+            Arc::new(std::array::from_fn(|_| T::default()))
+        });
         &mut Arc::make_mut(page)[low]
+    }
+
+    /// Takes the value of this number, and frees a page that has no other.
+    pub(crate) fn take(&mut self, number: u32) -> T
+    where
+        T: PartialEq,
+    {
+        let value = std::mem::take(self.get_mut(number));
+        let none = T::default();
+        // From the end, because old numbers tend to go first.
+        if self.page(number).is_some_and(|page| page.iter().rev().all(|value| *value == none)) {
+            self.free_page(number);
+        }
+        value
+    }
+
+    fn free_page(&mut self, number: u32) {
+        let (high, middle, _) = places(number);
+        let table = &mut Arc::make_mut(&mut self.root)[high];
+        let Some(pages) = table.as_mut().map(Arc::make_mut) else { return };
+        pages[middle] = None;
+        self.bytes -= Self::PAGE_BYTES;
+        if pages.iter().all(Option::is_none) {
+            *table = None;
+            self.bytes -= Self::TABLE_BYTES;
+        }
     }
 }
 
@@ -86,6 +140,24 @@ mod tests {
     }
 
     proptest! {
+        #[test]
+        fn values_all_taken_leave_no_page(numbers in prop::collection::btree_set(number(), 0..50)) {
+            let mut values = ByNumber::default();
+            for number in &numbers {
+                *values.get_mut(*number) = true;
+            }
+            let (mut from, mut found) = (0, Vec::new());
+            while let Some((first, page)) = values.page_from(from) {
+                found.extend((first as u32..).zip(page).filter(|it| *it.1).map(|it| it.0));
+                from = first + page.len();
+            }
+            prop_assert!(found.iter().eq(&numbers));
+            for number in &numbers {
+                prop_assert!(values.take(*number));
+            }
+            prop_assert_eq!((values.bytes(), values.page_from(0)), (0, None));
+        }
+
         #[test]
         fn agrees_with_a_map_and_so_do_its_clones(
             changes in prop::collection::vec((number(), any::<u64>(), prop::bool::weighted(0.1)), 0..200),

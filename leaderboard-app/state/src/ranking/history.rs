@@ -43,6 +43,13 @@ impl Recent {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// Visits the player of each change.
+    pub(crate) fn for_each_player(&self, mut visit: impl FnMut(u32)) {
+        for (_, change) in &self.changes().kept {
+            visit(change.player);
+        }
+    }
+
     fn push(&self, ranking: u64, change: Change) {
         let mut changes = self.changes();
         if changes.kept.len() == CHANGES_KEPT

@@ -1,18 +1,20 @@
 //! Interns players' names: each is stored once for all boards, and a number replaces it everywhere
 //! else.
 //!
-//! Numbers follow the order in which names arrive, and may differ between nodes: a node that
-//! restores a snapshot assigns new ones. So no data that leaves a node or is compared between nodes
-//! may depend on them.
+//! Numbers differ between nodes: a node that restores a snapshot assigns new ones, and each node
+//! decides when it frees a name and gives the number to another. So no data that leaves a node or is
+//! compared between nodes may depend on them.
 
+use std::collections::BTreeSet;
 use std::hash::{BuildHasher as _, RandomState};
 use std::sync::Arc;
 
 use crate::hash_index::HashIndex;
+use crate::memory::allocated;
 use crate::ranking::by_number::ByNumber;
 
-/// A name of up to 16 bytes, padded with zeros, which no name contains; or [`IS_LONG`] and the
-/// number of a long name. So most names are found with a single access to memory.
+/// A name of up to 16 bytes, padded with zeros, which no name contains; or [`IS_LONG`] for a
+/// longer name. So most names are found with a single access to memory.
 type Cell = [u8; 16];
 
 /// A byte that never occurs in UTF-8.
@@ -21,7 +23,6 @@ const IS_LONG: u8 = 0xff;
 /// The names by number, which is all that is needed to read a board. A clone takes O(1).
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Texts {
-    len: u32,
     cells: ByNumber<Cell>,
     long: LongTexts,
 }
@@ -35,31 +36,32 @@ impl Texts {
 
     fn bytes(&self, number: u32) -> Option<&[u8]> {
         let cell = self.cells.get(number)?;
-        if let [IS_LONG, a, b, c, d, ..] = *cell {
-            return self.long.bytes(u32::from_le_bytes([a, b, c, d]));
+        if cell[0] == IS_LONG {
+            return self.long.bytes(number);
         }
         let len = cell.len() - u128::from_le_bytes(*cell).leading_zeros() as usize / 8;
         Some(&cell[..len])
     }
 
-    fn push(&mut self, name: &str) -> u32 {
-        let number = self.len;
-        // Four billion players, at 70 bytes each, would need 300 GB of memory.
-        self.len =
-            number.checked_add(1).expect("four billion players are more than a memory holds");
+    fn put(&mut self, number: u32, name: &str) {
         let mut cell = Cell::default();
         if let Some(room) = cell.get_mut(..name.len()) {
             room.copy_from_slice(name.as_bytes());
         } else {
             cell[0] = IS_LONG;
-            cell[1..5].copy_from_slice(&self.long.push(name).to_le_bytes());
+            self.long.replace(number, name);
         }
         *self.cells.get_mut(number) = cell;
-        number
+    }
+
+    fn remove(&mut self, number: u32) {
+        if self.cells.take(number)[0] == IS_LONG {
+            self.long.replace(number, "");
+        }
     }
 }
 
-/// How many long names share a page.
+/// How many consecutive numbers share a page of long names.
 const PAGE: u32 = 32;
 /// The size of the table at the start of a page, with the end of each name in two bytes.
 const ENDS_BYTES: usize = 2 * PAGE as usize;
@@ -67,57 +69,79 @@ const ENDS_BYTES: usize = 2 * PAGE as usize;
 /// Names that do not fit into a [`Cell`].
 #[derive(Clone, Debug, Default)]
 struct LongTexts {
-    len: u32,
-    /// The ends of [`PAGE`] names, and the names. A page never changes: a new name creates a new
-    /// page.
-    pages: ByNumber<Arc<[u8]>>,
+    /// The ends of [`PAGE`] names, and the names, of which those of other numbers are empty. A page
+    /// never changes: a new name creates a new page.
+    pages: ByNumber<Option<Arc<[u8]>>>,
+    /// The memory of these pages.
+    allocated: usize,
 }
 
 impl LongTexts {
     fn bytes(&self, number: u32) -> Option<&[u8]> {
-        let (ends, texts) = self.pages.get(number / PAGE)?.split_at_checked(ENDS_BYTES)?;
-        let at = (number % PAGE) as usize;
-        let begin = if at == 0 { 0 } else { end(ends, at - 1) };
-        texts.get(begin..end(ends, at))
+        let (ends, texts) =
+            self.pages.get(number / PAGE)?.as_ref()?.split_at_checked(ENDS_BYTES)?;
+        texts.get(span(ends, (number % PAGE) as usize))
     }
 
-    fn push(&mut self, name: &str) -> u32 {
-        let number = self.len;
-        self.len += 1;
+    fn replace(&mut self, number: u32, name: &str) {
         let page = self.pages.get_mut(number / PAGE);
+        self.allocated -= page.as_ref().map_or(0, |page| allocated(page.len()));
+        let (ends, texts) = page.as_deref().unwrap_or(&[0; ENDS_BYTES]).split_at(ENDS_BYTES);
         let at = (number % PAGE) as usize;
-        let before = if at == 0 { &[0; ENDS_BYTES] } else { &page[..] };
-        let mut longer = Vec::with_capacity(before.len() + name.len());
-        longer.extend_from_slice(before);
-        longer.extend_from_slice(name.as_bytes());
-        let end = u16::try_from(longer.len() - ENDS_BYTES).expect("names have at most 64 bytes");
-        longer[2 * at..2 * at + 2].copy_from_slice(&end.to_le_bytes());
-        *page = longer.into();
-        number
+        let old = span(ends, at);
+        if name.is_empty() && old.len() == texts.len() {
+            self.pages.take(number / PAGE);
+            return;
+        }
+        let mut new = [ends, &texts[..old.start], name.as_bytes(), &texts[old.end..]].concat();
+        let moved = u16::try_from(name.len()).expect("names have at most 64 bytes");
+        let moved = moved.wrapping_sub(old.len() as u16);
+        for end in new[2 * at..ENDS_BYTES].chunks_exact_mut(2) {
+            let later = u16::from_le_bytes([end[0], end[1]]).wrapping_add(moved);
+            end.copy_from_slice(&later.to_le_bytes());
+        }
+        self.allocated += allocated(new.len());
+        *page = Some(new.into());
     }
+}
+
+fn span(ends: &[u8], at: usize) -> std::ops::Range<usize> {
+    at.checked_sub(1).map_or(0, |before| end(ends, before))..end(ends, at)
 }
 
 fn end(ends: &[u8], at: usize) -> usize {
     usize::from(u16::from_le_bytes([ends[2 * at], ends[2 * at + 1]]))
 }
 
-/// A search for a name. It keeps the hash, so that each name is hashed only once.
+/// A search for a name. It keeps the hash, so that each name is hashed only once. It is valid until
+/// the next [`Names::sweep`].
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Search {
     hash: u64,
     /// The number of the name, if one was found.
     pub(crate) number: Option<u32>,
-    /// How many names there were when it was searched for.
-    seen: u32,
+    /// How many names had been added when it was searched for.
+    seen: u64,
 }
 
-/// The numbers of all names that have ever arrived.
+/// The numbers of all names in use, and of those that were not freed yet.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Names {
     texts: Texts,
     numbers: HashIndex,
     /// The hasher has its own secret, so that clients cannot choose names with equal hashes.
     hasher: RandomState,
+    /// A bit for each number: whether it has a name.
+    taken: Vec<u64>,
+    /// The words of `taken` with a free number. The lowest number goes first, so that the pages of
+    /// rankings are well filled.
+    vacant: BTreeSet<usize>,
+    /// A bit for each number that the running collection has not found in use; empty between
+    /// collections.
+    unmarked: Vec<u64>,
+    len: usize,
+    /// How many names were ever added.
+    added: u64,
 }
 
 impl Names {
@@ -146,7 +170,7 @@ impl Names {
 
     /// Searches, unless the number is known or no name is new since the last time.
     pub(crate) fn go_on(&self, search: Search, name: &str) -> Search {
-        let seen = self.texts.len;
+        let seen = self.added;
         if search.number.is_some() || search.seen == seen {
             return search;
         }
@@ -167,16 +191,87 @@ impl Names {
     /// The same for a name that was searched for before.
     pub(crate) fn number_with(&mut self, search: &mut Search, name: &str) -> u32 {
         *search = self.go_on(*search, name);
-        *search.number.get_or_insert_with(|| {
-            let number = self.texts.push(name);
-            self.numbers.insert(search.hash, number);
-            number
-        })
+        let number = search.number.unwrap_or_else(|| self.add(search.hash, name));
+        search.number = Some(number);
+        // The write barrier: the name may enter a ranking that the collection has passed.
+        self.mark(number as usize);
+        number
+    }
+
+    fn add(&mut self, hash: u64, name: &str) -> u32 {
+        let word = self.vacant.first().copied().unwrap_or_else(|| {
+            self.vacant.insert(self.taken.len());
+            self.taken.push(0);
+            self.taken.len() - 1
+        });
+        let bit = self.taken[word].trailing_ones();
+        self.taken[word] |= 1 << bit;
+        if self.taken[word] == u64::MAX {
+            self.vacant.remove(&word);
+        }
+        let number = number_at(word, bit);
+        self.texts.put(number, name);
+        self.numbers.insert(hash, number);
+        self.len += 1;
+        self.added += 1;
+        number
+    }
+
+    /// The number of names.
+    pub(crate) const fn len(&self) -> usize {
+        self.len
+    }
+
+    /// How many names were ever added.
+    pub(crate) const fn added(&self) -> u64 {
+        self.added
+    }
+
+    /// An estimate of the memory of the names.
+    pub(crate) const fn bytes(&self) -> usize {
+        let Texts { cells, long } = &self.texts;
+        cells.bytes() + long.pages.bytes() + long.allocated + self.len * HashIndex::NUMBER_BYTES
+    }
+
+    /// Begins a collection: no name is known to be in use.
+    pub(crate) fn unmark_all(&mut self) {
+        self.unmarked.clone_from(&self.taken);
+    }
+
+    /// Keeps this name from being freed by the running collection.
+    pub(crate) fn mark(&mut self, number: usize) {
+        if let Some(word) = self.unmarked.get_mut(number / 64) {
+            *word &= !(1 << (number % 64));
+        }
+    }
+
+    /// Frees the unmarked names of the next 64 numbers, and returns how many these were; `None` at
+    /// the end of the collection.
+    pub(crate) fn sweep(&mut self) -> Option<usize> {
+        let mut unused = self.unmarked.pop()?;
+        let (word, count) = (self.unmarked.len(), unused.count_ones() as usize);
+        if count > 0 {
+            self.taken[word] &= !unused;
+            self.vacant.insert(word);
+            self.len -= count;
+        }
+        while unused != 0 {
+            let number = number_at(word, unused.trailing_zeros());
+            self.numbers.remove(self.hasher.hash_one(self.texts.get(number)), number);
+            self.texts.remove(number);
+            unused &= unused - 1;
+        }
+        Some(count)
     }
 
     fn find(&self, hash: u64, name: &str) -> Option<u32> {
         self.numbers.find(hash, |number| self.texts.bytes(number) == Some(name.as_bytes()))
     }
+}
+
+fn number_at(word: usize, bit: u32) -> u32 {
+    // Four billion players, at 70 bytes each, would need 300 GB of memory.
+    u32::try_from(word * 64).expect("four billion players are more than a memory holds") + bit
 }
 
 #[cfg(test)]
@@ -191,6 +286,30 @@ mod tests {
     }
 
     proptest! {
+        #[test]
+        fn sweep_of_some_names_keeps_the_others_and_clones(
+            rounds in prop::collection::vec(prop::collection::btree_set(name(), 0..100), 1..5),
+        ) {
+            let mut names = Names::default();
+            let mut clones = Vec::new();
+            for round in &rounds {
+                names.unmark_all();
+                let numbers: Vec<_> = round.iter().map(|name| names.number_for(name)).collect();
+                while names.sweep().is_some() {}
+                prop_assert_eq!(names.len(), round.len());
+                for name in rounds.iter().flatten() {
+                    prop_assert_eq!(names.number_of(name).is_some(), round.contains(name));
+                }
+                clones.push((names.texts().clone(), numbers));
+            }
+            for ((texts, numbers), round) in clones.iter().zip(&rounds) {
+                prop_assert!(numbers.iter().map(|number| texts.get(*number)).eq(round));
+            }
+            names.unmark_all();
+            while names.sweep().is_some() {}
+            prop_assert_eq!(names.bytes(), 0);
+        }
+
         #[test]
         fn a_name_keeps_its_number(names in prop::collection::vec(name(), 0..200)) {
             let mut numbers = Names::default();

@@ -73,6 +73,12 @@ impl Default for OrderedIndex {
 }
 
 impl OrderedIndex {
+    /// An estimate of the memory of the index: a leaf, and more leaves that are about three quarters
+    /// full.
+    pub(crate) const fn bytes(&self) -> usize {
+        size_of::<Keys>() + 28 * self.len()
+    }
+
     /// Builds an index from these keys in O(n), instead of O(n log n) for single inserts.
     ///
     /// # Errors

@@ -9,6 +9,7 @@ use raft_state_machine::LogIndex;
 use crate::discard::discard;
 use crate::encoding::codec;
 use crate::encoding::digest::Digest;
+use crate::memory::allocated;
 use crate::ranking::by_number::ByNumber;
 use crate::ranking::history::{Change, History, Recent};
 use crate::ranking::names::{Names, Texts};
@@ -67,6 +68,8 @@ pub(crate) struct Standings {
     index: OrderedIndex,
     levels: OrderedIndex,
     metadata: ByNumber<Option<Arc<str>>>,
+    /// The memory of the texts in `metadata`.
+    metadata_bytes: usize,
     records_digest: Digest,
     own_digest: Digest,
     history: History,
@@ -90,6 +93,7 @@ impl Standings {
             index: OrderedIndex::default(),
             levels: OrderedIndex::default(),
             metadata: ByNumber::default(),
+            metadata_bytes: 0,
             records_digest: Digest::default(),
             history: History::default(),
         }
@@ -108,6 +112,21 @@ impl Standings {
     /// The number of players.
     pub(crate) const fn len(&self) -> u64 {
         self.index.len() as u64
+    }
+
+    /// An estimate of the memory of the ranking, without names. O(1).
+    pub(crate) const fn bytes(&self) -> usize {
+        let indexes = self.index.bytes() + self.levels.bytes();
+        size_of::<Self>()
+            + indexes
+            + self.places.bytes()
+            + self.metadata.bytes()
+            + self.metadata_bytes
+    }
+
+    /// The places of all players.
+    pub(crate) const fn places(&self) -> &ByNumber<Place> {
+        &self.places
     }
 
     /// The place of a player, if there is one.
@@ -166,7 +185,7 @@ impl Standings {
     /// Removes a player. Returns false if there is none.
     pub(crate) fn remove(&mut self, player: u32, name: &str, by: LogIndex) -> bool {
         let Some(before) = self.place(player) else { return false };
-        *self.places.get_mut(player) = Place::default();
+        self.places.take(player);
         self.index.remove(before.key(self.order, player));
         self.level_left(before.score);
         self.hash_record(Digest::remove, name, before);
@@ -217,7 +236,7 @@ impl Standings {
         let before = std::mem::replace(&mut self.index, index);
         for key in before.iter_from(capacity) {
             let name = texts.get(key.player);
-            let place = std::mem::take(self.places.get_mut(key.player));
+            let place = self.places.take(key.player);
             self.hash_record(Digest::remove, name, place);
             self.set_metadata(key.player, name, None);
         }
@@ -287,14 +306,22 @@ impl Standings {
         if before == metadata {
             return;
         }
-        let before = self.metadata.get_mut(player).take();
+        let before = match metadata {
+            Some(metadata) => self.put_metadata(player, metadata),
+            None => self.metadata.take(player),
+        };
         if let Some(before) = before {
+            self.metadata_bytes -= allocated(before.len());
             self.hash_metadata(Digest::remove, name, &before);
         }
         if let Some(metadata) = metadata {
             self.hash_metadata(Digest::add, name, metadata);
-            *self.metadata.get_mut(player) = Some(Arc::from(metadata));
         }
+    }
+
+    fn put_metadata(&mut self, player: u32, metadata: &str) -> Option<Arc<str>> {
+        self.metadata_bytes += allocated(metadata.len());
+        self.metadata.get_mut(player).replace(Arc::from(metadata))
     }
 
     pub(crate) fn metadata_of(&self, player: u32) -> Option<&str> {
@@ -528,9 +555,33 @@ pub struct CapturedScores {
 }
 
 impl CapturedScores {
-    /// All lines in order.
-    pub fn rows(&self) -> impl Iterator<Item = Row<'_>> {
-        self.standings.rows_after(&self.names, 0)
+    /// The lines alone. O(n).
+    #[must_use]
+    pub fn into_lines(self) -> Lines {
+        let Standings { index, order, metadata, .. } = self.standings;
+        let mut lines = (Vec::with_capacity(index.len()), Vec::with_capacity(index.len()));
+        lines.extend(index.iter_from(0).map(|key| (key.player, Place::of_key(key, order).score)));
+        Lines { players: lines.0, scores: lines.1, metadata, names: self.names }
+    }
+}
+
+/// The lines of a ranking at one moment, for a slow reader. They take 12 bytes each, where a
+/// [`CapturedScores`] comes to hold a whole ranking as scores change.
+#[doc(hidden)]
+#[derive(Debug)]
+pub struct Lines {
+    players: Vec<u32>,
+    scores: Vec<Score>,
+    metadata: ByNumber<Option<Arc<str>>>,
+    names: Texts,
+}
+
+impl Lines {
+    /// Player, score and metadata, in order.
+    pub fn iter(&self) -> impl Iterator<Item = (&str, Score, Option<&str>)> {
+        self.players.iter().zip(&self.scores).map(|(player, score)| {
+            (self.names.get(*player), *score, self.metadata.get(*player).and_then(Option::as_deref))
+        })
     }
 }
 

@@ -1,7 +1,5 @@
 //! Restores a ranking from its lines, or only checks them.
 
-use std::sync::Arc;
-
 use super::{Place, Row, Scope, Standings};
 use crate::encoding::codec::DecodeError;
 use crate::encoding::digest::Digest;
@@ -58,7 +56,7 @@ impl Restoring {
         }
         *known = row.place;
         if let Some(metadata) = row.metadata {
-            *self.standings.metadata.get_mut(player) = Some(Arc::from(metadata));
+            self.standings.put_metadata(player, metadata);
         }
         self.index.push(row.place.key(self.standings.order, player)).expect(ASCEND);
         Ok(())

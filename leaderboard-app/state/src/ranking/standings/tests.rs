@@ -68,8 +68,7 @@ fn a_captured_ranking_stays_as_it_was() {
     let captured = Scores::new(&standings, &names).capture();
     standings.put(numbers[1], "b", score(9), LogIndex(2));
     standings.put(numbers[0], "a", score(7), LogIndex(3));
-    let rows: Vec<_> = captured.rows().map(|row| (row.rank, row.player, row.place.score)).collect();
-    assert_eq!(rows, [(1, "a", score(5))]);
+    assert!(captured.into_lines().iter().eq([("a", score(5), None)]));
 }
 
 fn scope() -> Scope {

@@ -1,0 +1,256 @@
+//! The bound on memory: admission control for writes that make the state grow.
+//!
+//! Every node holds the whole state, so each applies the smallest limit of all members. It does so
+//! before a write enters the log, and so replicas stay equal. Like `disk_full`, the refusal is not
+//! recorded under the idempotency key: the same request works when there is room.
+
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, Mutex, MutexGuard, Once, PoisonError};
+use std::time::Duration;
+
+use leaderboard_app_state::idempotency::IdempotencyKey;
+use leaderboard_app_state::log::change::Change;
+use leaderboard_app_state::memory::{Footprint, Growth};
+use raft_grpc::{Consistency, NodeConfig};
+use schemars::JsonSchema;
+use serde::Serialize;
+
+use super::problem::{Code, Problem};
+use super::request::Deadline;
+use super::{Api, note};
+
+mod limit;
+
+/// How often the state is measured, apart from writes near the limit.
+const INTERVAL: Duration = Duration::from_secs(1);
+/// The room for the program, its threads, connections and buffers.
+const BASE_BYTES: u64 = 48 << 20;
+/// The memory of a new line with its name, and that of a new board, roughly.
+const LINE_BYTES: usize = 160;
+const BOARD_BYTES: usize = 10 << 10;
+/// A node admits writes for this fraction of the free memory before it measures again: the other
+/// nodes admit some too, and a score may count in several rankings.
+const UNMEASURED_SHARE: u64 = 32;
+
+/// The memory of a node.
+#[derive(Clone, Copy, Debug, Default, Serialize, JsonSchema)]
+#[schemars(rename = "Memory")]
+pub(crate) struct Usage {
+    /// The memory that the node may need: for the state, a copy of the boards, the log and buffers.
+    pub(crate) used_bytes: u64,
+    /// The smallest `--memory-max` of all members.
+    pub(crate) max_bytes: u64,
+    /// Whether writes that add players or boards are refused.
+    pub(crate) full: bool,
+}
+
+impl Usage {
+    const fn free_bytes(self) -> u64 {
+        self.max_bytes.saturating_sub(self.used_bytes)
+    }
+
+    /// Whether there is room for a write, beside others that will need `pending` bytes.
+    const fn admits(self, growth: Growth, pending: u64) -> bool {
+        match growth {
+            Growth::None => true,
+            // These may take a part of the room for the copy.
+            Growth::Update => {
+                self.used_bytes + pending < self.max_bytes.saturating_add(self.max_bytes / 8)
+            }
+            Growth::New => pending < self.free_bytes(),
+        }
+    }
+}
+
+/// The limit of this node, and how much of it is used.
+#[derive(Debug)]
+pub(crate) struct Memory {
+    own_max: u64,
+    /// The most bytes of commands in the log.
+    log_bytes: u64,
+    last: Mutex<(Usage, Footprint)>,
+    /// How many bytes writes may need before the next one measures the state.
+    credit: AtomicU64,
+    /// How many bytes the writes in progress may need.
+    pending: AtomicU64,
+}
+
+/// A write in progress, until it is dropped.
+pub(super) struct Admitted<'a> {
+    memory: &'a Memory,
+    bytes: u64,
+}
+
+impl Drop for Admitted<'_> {
+    fn drop(&mut self) {
+        self.memory.pending.fetch_sub(self.bytes, Relaxed);
+    }
+}
+
+/// The memory that boards of this size need: a snapshot that is written or received is a second
+/// copy, and the allocator wastes a tenth.
+const fn with_copy(bytes: u64) -> u64 {
+    bytes * 11 / 5
+}
+
+/// The most bytes of log after the last snapshot, and before it, that fit a limit.
+const fn log_within(max: u64) -> (u64, u64) {
+    (max / 16 + 1, max / 32 + 1)
+}
+
+impl Memory {
+    /// Takes the given limit or that of the system, shortens the log to fit it, and tells it to the
+    /// other nodes.
+    pub(crate) fn fit(max: Option<u64>, raft: &mut NodeConfig) -> Self {
+        let own_max = max.unwrap_or_else(limit::of_system);
+        let (after, before) = log_within(own_max);
+        raft.snapshot_after_bytes = raft.snapshot_after_bytes.min(after);
+        raft.snapshot_after_bytes_max = raft.snapshot_after_bytes_max.min(after);
+        raft.trailing_bytes_max = raft.trailing_bytes_max.min(before);
+        raft.note = note::with_memory_max(&raft.note, own_max);
+        let after = raft.snapshot_after_bytes.max(raft.snapshot_after_bytes_max);
+        let usage = Usage { max_bytes: own_max, ..Usage::default() };
+        Self {
+            own_max,
+            log_bytes: after + raft.trailing_bytes_max,
+            last: Mutex::new((usage, Footprint::default())),
+            credit: AtomicU64::new(0),
+            pending: AtomicU64::new(0),
+        }
+    }
+
+    fn last(&self) -> MutexGuard<'_, (Usage, Footprint)> {
+        self.last.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The result of the last measurement.
+    pub(crate) fn usage(&self) -> Usage {
+        self.last().0
+    }
+
+    /// Whether the free memory holds this many more copies of the boards.
+    pub(super) fn has_room_for_copies(&self, copies: usize) -> bool {
+        let (usage, footprint) = *self.last();
+        footprint.boards * copies as u64 <= usage.free_bytes()
+    }
+}
+
+/// Records the size of the state.
+fn measured(api: &Api, footprint: Footprint) -> Usage {
+    let (memory, members) = (&api.memory, api.raft.status().raft.membership);
+    let notes = api.raft.addresses().into_iter();
+    let others = notes.filter(|(id, _)| *id != api.node && members.contains(*id));
+    let limits = others.filter_map(|(_, (_, note))| note::memory_max(&note));
+    let max_bytes = limits.fold(memory.own_max, u64::min);
+    let (after, before) = log_within(max_bytes);
+    let log = memory.log_bytes.min(after + before) * 3 / 2;
+    let base = BASE_BYTES.min(max_bytes / 2);
+    let used_bytes = base + log + with_copy(footprint.boards) + footprint.keys;
+    let usage = Usage { used_bytes, max_bytes, full: used_bytes >= max_bytes };
+    *memory.last() = (usage, footprint);
+    let free = usage.free_bytes().saturating_sub(memory.pending.load(Relaxed));
+    memory.credit.store(free / UNMEASURED_SHARE, Relaxed);
+    usage
+}
+
+/// Lets a write proceed, unless it needs memory that is not there. Keep the result until the write
+/// is decided.
+pub(super) async fn admit<'a>(
+    api: &'a Api,
+    change: &Change<'_>,
+    key: Option<&IdempotencyKey>,
+    deadline: Deadline,
+) -> Result<Admitted<'a>, Problem> {
+    let (memory, bytes) = (&api.memory, with_copy(size_of_growth(change) as u64));
+    let admitted = |bytes| {
+        memory.pending.fetch_add(bytes, Relaxed);
+        Ok(Admitted { memory, bytes })
+    };
+    if memory.credit.fetch_update(Relaxed, Relaxed, |left| left.checked_sub(bytes)).is_ok() {
+        return admitted(bytes);
+    }
+    let read = async |consistency| {
+        api.raft.read_within(consistency, deadline.left()).await.map_err(Problem::of_read)
+    };
+    if !memory.usage().full || read(Consistency::Stale).await?.growth_by(change) != Growth::None {
+        // A node that lags would miss players, deletions, and an earlier try of this write.
+        let (growth, footprint) = {
+            let state = read(Consistency::Linearizable).await?;
+            let is_repeated = key.is_some_and(|key| state.keys().knows(key));
+            (if is_repeated { Growth::None } else { state.growth_by(change) }, state.footprint())
+        };
+        let usage = measured(api, footprint);
+        if !usage.admits(growth, memory.pending.load(Relaxed)) {
+            let detail = format!(
+                "Nothing was added: the boards fill the {} MiB that the smallest node may use. \
+                 Delete a board, or raise `--memory-max`.",
+                usage.max_bytes >> 20
+            );
+            return Err(Problem::refused(Code::MemoryFull, detail));
+        }
+        if growth != Growth::None {
+            return admitted(bytes);
+        }
+    }
+    admitted(0)
+}
+
+/// The memory that a change takes if all that it names is new.
+fn size_of_growth(change: &Change<'_>) -> usize {
+    let scores = match change {
+        Change::Submit { scores, .. } => &scores[..],
+        Change::SetScore { score, .. } => std::slice::from_ref(score),
+        Change::SetBoard { .. } => return BOARD_BYTES,
+        _ => &[],
+    };
+    scores.iter().map(|score| LINE_BYTES + score.metadata.map_or(0, str::len)).sum()
+}
+
+/// Measures the state regularly and reports the result, until the node stops.
+pub(crate) async fn watch(api: Arc<Api>) {
+    describe();
+    let (mut stopping, mut was_full) = (api.stopping.subscribe(), false);
+    loop {
+        let state = api.raft.read_within(Consistency::Stale, INTERVAL).await;
+        if let Ok(footprint) = state.map(|state| state.footprint()) {
+            let Usage { used_bytes, max_bytes, full } = measured(&api, footprint);
+            metrics::gauge!("leaderboard_memory_used_bytes").set(used_bytes as f64);
+            metrics::gauge!("leaderboard_memory_max_bytes").set(max_bytes as f64);
+            metrics::gauge!("leaderboard_memory_full").set(u8::from(full));
+            match (std::mem::replace(&mut was_full, full), full) {
+                (false, true) => tracing::warn!(
+                    used_bytes,
+                    max_bytes,
+                    own_max_bytes = api.memory.own_max,
+                    "memory is full, so new players and boards are refused: delete a board, or \
+                     raise the smallest --memory-max of the nodes"
+                ),
+                (true, false) => tracing::info!(used_bytes, max_bytes, "memory has room again"),
+                _ => {}
+            }
+        }
+        if tokio::time::timeout(INTERVAL, stopping.wait_for(|stopping| *stopping)).await.is_ok() {
+            return;
+        }
+    }
+}
+
+fn describe() {
+    static ONCE: Once = Once::new();
+    ONCE.call_once(|| {
+        metrics::describe_gauge!(
+            "leaderboard_memory_used_bytes",
+            metrics::Unit::Bytes,
+            "Memory that the node may need for the state, a copy of the boards, the log and buffers"
+        );
+        metrics::describe_gauge!(
+            "leaderboard_memory_max_bytes",
+            metrics::Unit::Bytes,
+            "The smallest --memory-max of all members"
+        );
+        metrics::describe_gauge!(
+            "leaderboard_memory_full",
+            "1 while writes that add players or boards are refused"
+        );
+    });
+}

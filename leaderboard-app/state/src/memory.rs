@@ -1,0 +1,90 @@
+//! How much memory the state takes, and which writes add to it. The figures are counted, not asked
+//! of the allocator, which keeps freed pages: so they fall as soon as a board is deleted.
+
+use crate::board::{BoardState, Submission};
+use crate::leaderboard::Leaderboard;
+use crate::log::change::{Change, Presence};
+use crate::ranking::standings::Standings;
+
+/// An estimate of the memory of the state, in bytes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Footprint {
+    /// Rankings and names. They are copied on write, so a capture may come to take as much again.
+    pub boards: u64,
+    /// Idempotency keys, which a capture shares.
+    pub keys: u64,
+}
+
+/// What a change would add to the boards.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Growth {
+    /// Nothing, or only in place of something else.
+    None,
+    /// Longer metadata, or a line in a season for a player whom the board has.
+    Update,
+    /// A board, or a player of a board.
+    New,
+}
+
+/// The memory of an `Arc` with this many bytes: its counts, and the allocator's rounding.
+pub(crate) const fn allocated(bytes: usize) -> usize {
+    24 + bytes + bytes / 8
+}
+
+impl Leaderboard {
+    /// Estimates the memory of the state. The time depends on the number of boards and seasons.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn footprint(&self) -> Footprint {
+        let (names, boards) = self.parts();
+        let rankings = boards.values().flat_map(BoardState::all_rankings).map(Standings::bytes);
+        let boards =
+            names.bytes() + size_of::<BoardState>() * boards.len() + rankings.sum::<usize>();
+        Footprint { boards: boards as u64, keys: self.keys().bytes() as u64 }
+    }
+
+    /// What this change would add to the boards as they are now.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn growth_by(&self, change: &Change<'_>) -> Growth {
+        let (names, boards) = self.parts();
+        let Some(name) = change.board() else { return Growth::None };
+        let Some(board) = boards.get(name) else {
+            let creates = matches!(change, Change::SetBoard { presence, .. } if *presence != Presence::Present);
+            return if creates { Growth::New } else { Growth::None };
+        };
+        let growth = |ranking, score: &Submission<'_>| {
+            growth_of(board, ranking, names.number_of(score.player), score.metadata)
+        };
+        let most = match change {
+            Change::Submit { scores, .. } => board
+                .rankings()
+                .flat_map(|it| scores.iter().map(move |score| growth(it, score)))
+                .max(),
+            Change::SetScore { season: None, score, .. } => Some(growth(&board.all_time, score)),
+            Change::SetScore { season: Some(name), score, .. } => {
+                let season = board.open.iter().chain(&board.ended).find(|it| it.is_meant_by(name));
+                season.map(|season| growth(&season.standings, score))
+            }
+            _ => None,
+        };
+        most.unwrap_or(Growth::None)
+    }
+}
+
+/// What a score would add to one ranking of a board.
+fn growth_of(
+    board: &BoardState,
+    ranking: &Standings,
+    player: Option<u32>,
+    metadata: Option<&str>,
+) -> Growth {
+    let is_ranked = player.is_some_and(|player| ranking.place(player).is_some());
+    let has_room = board.rules.capacity.is_none_or(|capacity| ranking.len() < capacity.get());
+    if !is_ranked && has_room {
+        let is_known = player.is_some_and(|player| board.has(player));
+        return if is_known { Growth::Update } else { Growth::New };
+    }
+    let before = player.and_then(|player| ranking.metadata_of(player));
+    if metadata.map(str::len) > before.map(str::len) { Growth::Update } else { Growth::None }
+}

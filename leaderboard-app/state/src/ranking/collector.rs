@@ -1,0 +1,137 @@
+//! Frees the names of players who have left all rankings: an incremental mark-and-sweep collection,
+//! with a step after each entry. It is no part of the replicated state, and nothing shows whether a
+//! name that no ranking has is still there.
+
+use std::collections::BTreeMap;
+use std::ops::Bound;
+
+use crate::board::BoardState;
+use crate::ranking::by_number::ByNumber;
+use crate::ranking::history::Recent;
+use crate::ranking::names::Names;
+use crate::ranking::place::Place;
+use crate::types::BoardId;
+
+/// A collection begins when a quarter as many names have come or gone as the last one has left, but
+/// not before this many have.
+const TURNOVER_MIN: u64 = 1 << 14;
+/// The work for each entry, and for each name that it adds, so that a collection outruns the
+/// garbage. A unit takes about 100 ns: a board, a page of places, 64 numbers, or a name to free.
+const WORK: usize = 8;
+/// The work for an entry that may have removed many players.
+const WORK_AFTER_MANY: usize = 1 << 16;
+
+/// The progress of collections.
+#[derive(Clone, Debug)]
+pub(crate) struct Collector {
+    phase: Phase,
+    /// [`Names::added`] at the last step.
+    added: u64,
+    /// How many more names may come or go before the next collection.
+    turnover_left: u64,
+    /// Work for the next step, beyond its share.
+    extra_work: usize,
+}
+
+#[derive(Clone, Debug)]
+enum Phase {
+    Idle,
+    Marking(Marking),
+    Sweeping,
+}
+
+/// A walk through all rankings.
+#[derive(Clone, Debug, Default)]
+struct Marking {
+    board: Option<BoardId>,
+    /// The rankings of `board` that are left, as they were when the walk reached it.
+    rankings: Vec<ByNumber<Place>>,
+    /// The next number in the last of them.
+    next: usize,
+}
+
+impl Collector {
+    /// A collector for names that are all in use.
+    pub(crate) fn new(names: &Names) -> Self {
+        let (added, turnover_left) = (names.added(), turnover_for(names));
+        Self { phase: Phase::Idle, added, turnover_left, extra_work: 0 }
+    }
+
+    /// Notes that a player was removed.
+    pub(crate) const fn one_has_left(&mut self) {
+        self.turnover_left = self.turnover_left.saturating_sub(1);
+    }
+
+    /// Asks for a collection as soon as possible.
+    pub(crate) const fn many_have_left(&mut self) {
+        (self.turnover_left, self.extra_work) = (0, WORK_AFTER_MANY);
+    }
+
+    /// Does the share of one entry.
+    pub(crate) fn step(
+        &mut self,
+        names: &mut Names,
+        boards: &BTreeMap<BoardId, BoardState>,
+        recent: &Recent,
+    ) {
+        let new = names.added() - std::mem::replace(&mut self.added, names.added());
+        self.turnover_left = self.turnover_left.saturating_sub(new);
+        let mut work = WORK * (1 + new as usize) + std::mem::take(&mut self.extra_work);
+        while work > 0 {
+            work -= 1;
+            match &mut self.phase {
+                Phase::Idle if self.turnover_left > 0 => return,
+                Phase::Idle => {
+                    names.unmark_all();
+                    self.turnover_left = turnover_for(names);
+                    self.phase = Phase::Marking(Marking::default());
+                }
+                Phase::Marking(marking) => {
+                    if !marking.go_on(names, boards) {
+                        // Last, because it has players who left a ranking before the walk came.
+                        recent.for_each_player(|player| names.mark(player as usize));
+                        self.phase = Phase::Sweeping;
+                    }
+                }
+                Phase::Sweeping => match names.sweep() {
+                    Some(freed) => work = work.saturating_sub(freed),
+                    None => {
+                        self.turnover_left = self.turnover_left.min(turnover_for(names));
+                        self.phase = Phase::Idle;
+                    }
+                },
+            }
+        }
+    }
+}
+
+fn turnover_for(names: &Names) -> u64 {
+    TURNOVER_MIN.max(names.len() as u64 / 4)
+}
+
+impl Marking {
+    /// Marks the players of a page, or turns to the next ranking or board. Returns false at the end.
+    fn go_on(&mut self, names: &mut Names, boards: &BTreeMap<BoardId, BoardState>) -> bool {
+        let Some(places) = self.rankings.last() else {
+            let after = self.board.as_ref().map_or(Bound::Unbounded, Bound::Excluded);
+            let mut later = boards.range::<BoardId, _>((after, Bound::Unbounded));
+            let Some((id, board)) = later.next() else { return false };
+            self.rankings.extend(board.all_rankings().map(|ranking| ranking.places().clone()));
+            self.board = Some(id.clone());
+            return true;
+        };
+        if let Some((first, page)) = places.page_from(self.next) {
+            for (number, _) in (first..).zip(page).filter(|(_, place)| place.exists()) {
+                names.mark(number);
+            }
+            self.next = first + page.len();
+        } else {
+            self.rankings.pop();
+            self.next = 0;
+        }
+        true
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,141 @@
+//! Near its limit on memory, a cluster refuses what would make the state grow, and nothing else.
+
+use std::net::{SocketAddr, TcpListener};
+use std::time::{Duration, Instant};
+
+use http::StatusCode;
+use leaderboard_app::node::{Node, NodeSettings};
+use raft_grpc::NodeId;
+use serde_json::{Value, json};
+
+use crate::client::{Answer, Client, PATIENCE, Server, settings};
+
+const LIMIT: u64 = 2 << 20;
+
+fn small(settings: &mut NodeSettings) {
+    settings.protection.memory_max = Some(LIMIT);
+}
+
+/// Sends a request such as `PUT /path {}`.
+async fn send(client: Client, request: &str, key: Option<&str>) -> Answer {
+    let mut words = request.splitn(3, ' ');
+    let [method, target, body] = [(); 3].map(|()| words.next().unwrap_or_default());
+    let kind = if target.ends_with("import") { "text/csv" } else { "application/json" };
+    let mut headers = vec![("content-type", kind)];
+    headers.extend(key.map(|key| ("idempotency-key", key)));
+    client.send(method, target, &headers, body.to_owned()).await
+}
+
+async fn succeeds(client: Client, request: &str, key: Option<&str>) -> Answer {
+    let answer = send(client, request, key).await;
+    assert!(answer.status.is_success(), "{request}: {answer:?}");
+    answer
+}
+
+/// Adds players to the new board `b` until they are refused.
+async fn fill(client: Client) {
+    succeeds(client, "PUT /v1/boards/b {}", None).await;
+    for round in 0..100 {
+        let score = |number| json!({ "player": format!("p{round}-{number}"), "score": 1 });
+        let body = json!({ "scores": (0..500).map(score).collect::<Vec<_>>() });
+        let answer = client.post_json("/v1/boards/b/scores", &body.to_string()).await;
+        if answer.status != StatusCode::OK {
+            return assert_eq!(answer.json()["code"], "memory_full");
+        }
+    }
+    panic!("the memory has no bound");
+}
+
+async fn wait_for(client: Client, field: &str, value: Value) {
+    let deadline = Instant::now() + PATIENCE;
+    while client.get("/v1/cluster").await.json()["memory"][field] != value {
+        assert!(Instant::now() < deadline, "{field} is not {value}");
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+}
+
+const GROWING: [&str; 7] = [
+    r#"POST /add_vote {"player":"new"}"#,
+    r#"POST /add_vote {"player":"p0-0"}"#,
+    r#"POST /v1/boards/b/scores {"player":"new","score":1}"#,
+    r#"POST /v1/boards/b/scores {"scores":[{"player":"p0-0","score":7},{"player":"n","score":1}]}"#,
+    r#"PUT /v1/boards/b/players/new {"score":1}"#,
+    "POST /v1/boards/b/import player,score\nnew,1\n",
+    "PUT /v1/boards/new {}",
+];
+
+#[tokio::test(flavor = "multi_thread")]
+async fn full_memory_refuses_only_growth_until_a_board_is_deleted() {
+    let server = Server::start_in(tempfile::tempdir().unwrap(), small).await;
+    succeeds(server.client, r#"PUT /v1/boards/top {"capacity":1}"#, None).await;
+    succeeds(server.client, r#"POST /v1/boards/top/scores {"player":"a","score":1}"#, None).await;
+    server.client.vote("voter", 1).await;
+    fill(server.client).await;
+    let server = Server::start_in(server.stop().await, small).await;
+    let client = server.client;
+    wait_for(client, "full", json!(true)).await;
+    for request in GROWING {
+        let answer = send(client, request, Some("k")).await;
+        assert_eq!(answer.status, StatusCode::INSUFFICIENT_STORAGE, "{request}: {answer:?}");
+        assert_eq!(answer.json()["outcome"], "not_applied");
+        assert_eq!(answer.header("idempotency-recorded"), None, "it speaks for this try only");
+    }
+    for request in [
+        r#"POST /add_vote {"player":"voter"}"#,
+        r#"POST /v1/boards/b/scores {"player":"p0-0","score":2,"metadata":"longer"}"#,
+        r#"POST /v1/boards/top/scores {"player":"successor","score":2}"#,
+        r#"PUT /v1/boards/b/players/p0-1 {"score":3}"#,
+        r#"PATCH /v1/players/p0-2 {"player":"renamed"}"#,
+        "PUT /v1/boards/b {}",
+        "GET /v1/boards/b/export",
+        "GET /v1/backup",
+        "DELETE /v1/players/p0-3",
+        "DELETE /v1/boards/b",
+    ] {
+        succeeds(client, request, None).await;
+    }
+    succeeds(client, GROWING[0], Some("k")).await;
+    wait_for(client, "full", json!(false)).await;
+    server.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn retry_of_an_applied_write_at_full_memory_is_replayed() {
+    let server = Server::start_in(tempfile::tempdir().unwrap(), small).await;
+    let client = server.client;
+    let several = r#"POST /v1/boards/default/scores {"scores":[{"player":"new","score":1},{"player":"n","score":1}]}"#;
+    let writes = [(GROWING[0], "vote"), (several, "several")];
+    for (request, key) in writes {
+        succeeds(client, request, Some(key)).await;
+    }
+    succeeds(client, "DELETE /v1/players/new", None).await;
+    fill(client).await;
+    for (request, key) in writes {
+        let again = succeeds(client, request, Some(key)).await;
+        assert_eq!(again.header("idempotency-replayed"), Some("true"));
+    }
+    server.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn smallest_limit_of_the_members_holds_at_every_node() {
+    let directories = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let ports = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
+    let addresses: [SocketAddr; 2] = ports.map(|port| port.local_addr().unwrap());
+    let ids = [1, 2].map(|id| NodeId::new(id).unwrap());
+    let start = async |at: usize, limit| {
+        let mut settings = settings(directories[at].path(), 2);
+        (settings.raft.id, settings.raft.listen) = (ids[at], addresses[at]);
+        settings.raft.peers = ids.into_iter().zip(addresses.map(|it| it.to_string())).collect();
+        settings.raft.election_timeout = Duration::from_secs(1);
+        settings.protection.memory_max = Some(limit);
+        Node::start(settings).await.unwrap()
+    };
+    let (large, small) = tokio::join!(start(0, 1 << 30), start(1, LIMIT));
+    let client = Client(large.http_address());
+    client.wait_until_ready().await;
+    wait_for(client, "max_bytes", json!(LIMIT)).await;
+    fill(client).await;
+    large.stop().await.unwrap();
+    small.stop().await.unwrap();
+}
