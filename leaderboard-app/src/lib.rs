@@ -26,6 +26,7 @@ mod files;
 #[cfg(any(test, fuzzing))]
 #[doc(hidden)]
 pub mod hostile;
+mod metadata;
 pub mod node;
 mod rest;
 mod routes;

@@ -96,12 +96,38 @@ pub(super) enum Unclear {
     Several(String),
 }
 
+/// The columns that the user has chosen. They are parsed once, not for each column or row: the
+/// user also decides how long their names are.
+pub(super) struct Chosen {
+    player: Option<Choice>,
+    score: Option<Choice>,
+}
+
+struct Choice {
+    name: String,
+    /// From 0, if the name is a number.
+    number: Option<usize>,
+}
+
+impl Chosen {
+    pub(super) fn of(hints: &Hints) -> Self {
+        let choice = |text: &str| Choice {
+            name: plain(text),
+            number: text.parse().ok().and_then(|number: usize| number.checked_sub(1)),
+        };
+        Self {
+            player: hints.player_column.as_deref().map(choice),
+            score: hints.score_column.as_deref().map(choice),
+        }
+    }
+}
+
 impl Columns {
     /// Finds the columns by their names.
-    pub(super) fn named<T: AsRef<str>>(names: &[T], hints: &Hints) -> Result<Self, Unclear> {
+    pub(super) fn named<T: AsRef<str>>(names: &[T], chosen: &Chosen) -> Result<Self, Unclear> {
         let plain: Vec<String> = names.iter().map(|name| plain(name.as_ref())).collect();
-        let player = find(&plain, hints.player_column.as_deref(), &PLAYER, "--player-column")?;
-        let score = find(&plain, hints.score_column.as_deref(), &SCORE, "--score-column")?;
+        let player = find(&plain, chosen.player.as_ref(), &PLAYER, "--player-column")?;
+        let score = find(&plain, chosen.score.as_ref(), &SCORE, "--score-column")?;
         if player == score {
             return Err(Unclear::None);
         }
@@ -123,14 +149,13 @@ pub(super) fn plain(name: &str) -> String {
 
 fn find(
     names: &[String],
-    wanted: Option<&str>,
+    wanted: Option<&Choice>,
     known: &[&[&str]],
     option: &str,
 ) -> Result<usize, Unclear> {
     if let Some(wanted) = wanted {
-        let number = wanted.parse().ok().and_then(|number: usize| number.checked_sub(1));
-        let found = names.iter().position(|name| *name == plain(wanted));
-        return found.or(number.filter(|number| *number < names.len())).ok_or(Unclear::None);
+        let found = names.iter().position(|name| *name == wanted.name);
+        return found.or(wanted.number.filter(|number| *number < names.len())).ok_or(Unclear::None);
     }
     for group in known {
         let mut found = (0..names.len()).filter(|at| group.contains(&&*names[*at]));

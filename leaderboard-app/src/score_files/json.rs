@@ -5,7 +5,7 @@ use std::io::Read;
 
 use serde_json::value::RawValue;
 
-use super::columns::{Columns, Unclear};
+use super::columns::{Chosen, Columns, Unclear};
 use super::number::{self, DecimalMark};
 use super::text::{ITEM_BYTES_MAX, Text, utf8};
 use super::{BadRow, Fault, Hints, Row, stop};
@@ -73,6 +73,7 @@ impl Json {
         &mut self,
         text: &mut Text<R>,
         hints: &Hints,
+        chosen: &Chosen,
     ) -> Result<Option<Row>, Fault> {
         let (line, item) = match self {
             Self::Lines => loop {
@@ -98,7 +99,7 @@ impl Json {
                 }
             },
         };
-        read(line, &item, hints)
+        read(line, &item, hints, chosen)
     }
 }
 
@@ -200,7 +201,7 @@ fn next_value<R: Read>(text: &mut Text<R>) -> Result<Option<(u64, String)>, Faul
 }
 
 /// Reads an object with the fields of a row, or an array `["alice", 10]`.
-fn read(line: u64, item: &str, hints: &Hints) -> Result<Option<Row>, Fault> {
+fn read(line: u64, item: &str, hints: &Hints, chosen: &Chosen) -> Result<Option<Row>, Fault> {
     let whole = || BadRow { line, player: item.to_owned(), ..BadRow::default() };
     if let Ok([player, score]) = serde_json::from_str::<[&RawValue; 2]>(item) {
         return row(line, [player, score], None, hints);
@@ -210,7 +211,7 @@ fn read(line: u64, item: &str, hints: &Hints) -> Result<Option<Row>, Fault> {
         Err(error) => return whole().bad(&format!("it is not a JSON object: {error}")),
     };
     let (names, values): (Vec<String>, Vec<&RawValue>) = fields.into_iter().unzip();
-    match Columns::named(&names, hints) {
+    match Columns::named(&names, chosen) {
         Ok(Columns { player, score, metadata }) => {
             row(line, [values[player], values[score]], metadata.map(|at| values[at]), hints)
         }

@@ -6,18 +6,21 @@ use leaderboard_app_state::rules::METADATA_BYTES_MAX;
 use leaderboard_app_state::types::{self, Score};
 use serde_json::value::RawValue;
 
+use super::columns::Chosen;
 use super::json::Json;
 use super::number::NumberError;
 use super::redis::Redis;
 use super::table::Table;
 use super::text::Text;
 use super::{BadRow, Fault, Format, Hints, Row, stop};
+use crate::metadata;
 
 /// The rows of a file. After a bad row the next ones follow, after any other fault nothing.
 pub(crate) struct Reader<R> {
     text: Text<R>,
     rows: Rows,
     hints: Hints,
+    chosen: Chosen,
     is_over: bool,
 }
 
@@ -43,7 +46,7 @@ impl<R: Read> Reader<R> {
         if let Rows::Json(json) = &mut rows {
             json.begin(&mut text)?;
         }
-        Ok(Self { text, rows, hints, is_over: false })
+        Ok(Self { text, rows, chosen: Chosen::of(&hints), hints, is_over: false })
     }
 
     /// The line of the header, if it may also be a row.
@@ -89,7 +92,7 @@ impl<R: Read> Iterator for Reader<R> {
         }
         let next = match &mut self.rows {
             Rows::Table(table) => table.next(&mut self.text),
-            Rows::Json(json) => json.next(&mut self.text, &self.hints),
+            Rows::Json(json) => json.next(&mut self.text, &self.hints, &self.chosen),
             Rows::Redis(redis) => redis.next(&mut self.text),
         };
         self.is_over = !matches!(next, Ok(Some(_)) | Err(Fault::Row(_)));
@@ -125,16 +128,21 @@ impl BadRow {
         if let Err(error) = types::checked(&self.player) {
             return self.bad(&format!("the name {error}"));
         }
-        let metadata = self.metadata.as_deref().filter(|it| it.trim() != "null");
-        if let Some(metadata) = metadata {
-            if metadata.len() > usize::from(METADATA_BYTES_MAX) {
-                return self.bad(&format!("the metadata has more than {METADATA_BYTES_MAX} bytes"));
+        // The node checks the rest. The text stays as it is if it fits into a request, because
+        // `leaderboard import` derives its idempotency keys from it.
+        let metadata = match self.metadata.as_deref().filter(|it| it.trim() != "null") {
+            None => None,
+            Some(json)
+                if json.len() <= usize::from(METADATA_BYTES_MAX)
+                    && serde_json::from_str::<&RawValue>(json).is_ok() =>
+            {
+                Some(json.to_owned())
             }
-            if serde_json::from_str::<&RawValue>(metadata).is_err() {
-                return self.bad("the metadata is not JSON");
-            }
-        }
-        let metadata = metadata.map(str::to_owned);
+            Some(json) => match metadata::checked(json) {
+                Ok(metadata) => metadata,
+                Err(error) => return self.bad(&format!("the metadata {error}")),
+            },
+        };
         Ok(Some(Row { line: self.line, player: self.player, score, metadata }))
     }
 }

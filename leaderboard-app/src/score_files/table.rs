@@ -2,7 +2,7 @@
 
 use std::io::Read;
 
-use super::columns::{Columns, Unclear, is_name, plain};
+use super::columns::{Chosen, Columns, Unclear, is_name, plain};
 use super::number::{self, DecimalMark, NumberError};
 use super::text::{ITEM_BYTES_MAX, Text, utf8};
 use super::{BadRow, Fault, Format, Hints, Row, stop};
@@ -64,7 +64,8 @@ impl Table {
                 let filled = names.iter().filter(|name| !name.is_empty()).count();
                 let is_by_number = record.number(hints.player_column.as_ref()).is_some()
                     && record.number(hints.score_column.as_ref()).is_some();
-                match Columns::named(&record.with_numbers(hints, filled > most), hints) {
+                match Columns::named(&record.with_numbers(hints, filled > most), &Chosen::of(hints))
+                {
                     // A title has nothing in the columns with these numbers.
                     Ok(columns) if is_by_number && !record.has_text(columns) => {}
                     Ok(columns) => {
@@ -259,10 +260,8 @@ impl Record {
             let number = self.number(Some(chosen));
             let is_year = may_be_header && chosen.len() == 4;
             if number.is_some() || chosen.parse::<usize>().is_ok() && !is_year {
-                names
-                    .iter_mut()
-                    .filter(|name| plain(name) == plain(chosen))
-                    .for_each(String::clear);
+                let chosen = plain(chosen);
+                names.iter_mut().filter(|name| plain(name) == chosen).for_each(String::clear);
             }
             if let Some(number) = number {
                 names[number].clone_from(chosen);
@@ -294,6 +293,8 @@ fn next_record<R: Read>(text: &mut Text<R>, separator: u8) -> Result<Option<Reco
     let mut left = ITEM_BYTES_MAX;
     // Whether the cell has quotes, whether they are open, and where they were closed.
     let (mut is_quoted, mut is_open, mut closed) = (false, false, 0);
+    // Whether the cell has only spaces so far, so that a quote may still open it.
+    let mut may_open = true;
     loop {
         let next = text.next_byte()?;
         left -= 1;
@@ -308,11 +309,12 @@ fn next_record<R: Read>(text: &mut Text<R>, separator: u8) -> Result<Option<Reco
                 _ => (is_open, closed) = (false, bytes.len()),
             },
             Some(byte) if is_open => bytes.push(byte),
-            Some(b'"') if !is_quoted && bytes.iter().all(|byte| *byte == b' ') => {
+            Some(b'"') if may_open => {
                 bytes.clear();
-                (is_quoted, is_open) = (true, true);
+                (is_quoted, is_open, may_open) = (true, true, false);
             }
             Some(byte) if byte != separator && byte != b'\n' && byte != b'\r' => {
+                may_open &= byte == b' ';
                 bytes.push(byte);
             }
             end => {
@@ -326,7 +328,7 @@ fn next_record<R: Read>(text: &mut Text<R>, separator: u8) -> Result<Option<Reco
                     false => cell.trim_matches(|c: char| c.is_whitespace() || c == '\0').to_owned(),
                 };
                 cells.push(Cell { text: cell, is_quoted });
-                is_quoted = false;
+                (is_quoted, may_open) = (false, true);
                 if end == Some(b'\r') && text.peek()? == Some(b'\n') {
                     text.next_byte()?;
                 }

@@ -256,6 +256,19 @@ fn a_chosen_column_that_is_missing_is_told() {
     }
 }
 
+/// With quadratic time, each of these files takes minutes.
+#[test]
+fn reading_hostile_files_takes_linear_time() {
+    let line = format!("{}x{},1\n", " ".repeat(30_000), "\"".repeat(30_000));
+    assert_eq!(read(format!("player,score\n{}", line.repeat(17))).1.len(), 17);
+    let commas = format!("{}x\n", ",".repeat(60_000));
+    for name in ["a".repeat(16_000), "0".repeat(16_000) + "1"] {
+        let hints = Hints { player_column: Some(name), ..Hints::default() };
+        assert_eq!(read_with(&commas, hints.clone()).1.len(), 1);
+        assert_eq!(read_with("{}\n".repeat(50_000), hints).1.len(), 50_000);
+    }
+}
+
 proptest! {
     /// Names of players survive an export and an import, whatever is in them.
     #[test]

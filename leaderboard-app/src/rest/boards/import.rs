@@ -12,6 +12,7 @@ use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::{Value, json};
 use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::task::{spawn_blocking, yield_now};
 
 use super::export::choice;
 use super::scores::check_season;
@@ -20,9 +21,10 @@ use crate::edge::body::{Request, Response};
 use crate::rest::openapi::Document;
 use crate::rest::params::Params;
 use crate::rest::problem::{Code, Problem};
+use crate::rest::request::Deadline;
 use crate::rest::{Api, json as json_response, names, path, request};
-use crate::routes;
 use crate::score_files::{BadRow, Fault, Hints, Reader, Row};
+use crate::{metadata, routes};
 
 /// The media types of files. A page of another site cannot send any of them unasked.
 const MEDIA_TYPES: [&str; 8] = [
@@ -42,6 +44,9 @@ const LISTED_MAX: usize = 1000;
 
 /// Maximum number of imports at once: each keeps the rows of its file until all are decided.
 const IMPORTS_MAX: usize = 8;
+
+/// How many names are checked before other tasks get their turn, heartbeats among them.
+const NAMES_AT_ONCE: usize = 10_000;
 
 /// Slots for imports. All nodes of a process share them, as they share its memory.
 static IMPORTS: Semaphore = Semaphore::const_new(IMPORTS_MAX);
@@ -98,22 +103,14 @@ pub(super) async fn import(api: Arc<Api>, request: Request) -> Result<Response, 
     let season = params.text("season")?;
     season.as_deref().map_or(Ok(()), check_season)?;
     let file = request::read_body(&head.headers, body, writing.deadline).await?;
-    let _slot = slot()?;
-    let (mut rows, bad) = read(&file, hints)?;
-    let mut refused = RefusedRows::default();
-    let player = |row: &Row| Player::new(&row.player).expect("the reader has checked it");
-    let players = rows.iter().map(player).collect();
-    let mut players = names::for_scores(&api, writing.deadline, players).await?.into_iter();
-    rows.retain_mut(|row| match players.next().expect("there is one for each row") {
-        Ok(player) => {
-            player.as_str().clone_into(&mut row.player);
-            true
-        }
-        Err(problem) => {
-            refused.add(RefusedRow::of(row, problem.parts().1));
-            false
-        }
-    });
+    let slot = slot()?;
+    // The slot goes along, because the parser runs on if the client leaves.
+    let parsed = spawn_blocking(move || (read(&file, hints), slot)).await;
+    let (parsed, _slot) = parsed.map_err(|error| {
+        Problem::refused(Code::Internal, format!("The file could not be parsed: {error}."))
+    })?;
+    let (rows, bad) = parsed?;
+    let (rows, refused) = meant(&api, writing.deadline, rows).await?;
     let bad = bad.and(refused);
     let has_key = request::idempotency_key(&head.headers)?.is_some();
     let mut refused = RefusedRows::default();
@@ -152,6 +149,32 @@ pub(super) async fn import(api: Arc<Api>, request: Request) -> Result<Response, 
     Ok(last.map_or_else(|| unrecorded(json_response(&imported)), |last| last.answer(&imported)))
 }
 
+/// The rows, each for the player that its sender means, and those whose names are refused.
+async fn meant(
+    api: &Api,
+    deadline: Deadline,
+    rows: Vec<Row>,
+) -> Result<(Vec<Row>, RefusedRows), Problem> {
+    let (mut good, mut refused) = (Vec::with_capacity(rows.len()), RefusedRows::default());
+    let mut rows = rows.into_iter();
+    while rows.len() > 0 {
+        let player = |row: &Row| Player::new(&row.player).expect("the reader has checked it");
+        let players = rows.as_slice().iter().take(NAMES_AT_ONCE).map(player).collect();
+        let players = names::for_scores(api, deadline, players).await?;
+        for (player, mut row) in players.into_iter().zip(&mut rows) {
+            match player {
+                Ok(player) => {
+                    player.as_str().clone_into(&mut row.player);
+                    good.push(row);
+                }
+                Err(problem) => refused.add(RefusedRow::of(&row, problem.parts().1)),
+            }
+        }
+        yield_now().await;
+    }
+    Ok((good, refused))
+}
+
 /// A slot for an import, until it is dropped.
 fn slot() -> Result<SemaphorePermit<'static>, Problem> {
     IMPORTS.try_acquire().map_err(|_| {
@@ -187,7 +210,10 @@ fn read(file: &[u8], hints: Hints) -> Result<(Vec<Row>, RefusedRows), Problem> {
     let (mut rows, mut bad) = (Vec::new(), RefusedRows::default());
     for row in Reader::open(file, hints).map_err(unclear)? {
         match row {
-            Ok(row) => rows.push(row),
+            Ok(row) => match row.metadata.as_deref().map_or(Ok(None), metadata::checked) {
+                Ok(metadata) => rows.push(Row { metadata, ..row }),
+                Err(error) => bad.add(RefusedRow::of(&row, &format!("the metadata {error}"))),
+            },
             Err(Fault::Row(row)) => bad.add(row.into()),
             Err(fault) => return Err(unclear(fault)),
         }
@@ -320,6 +346,17 @@ mod tests {
         let all = bad.and(refused);
         assert_eq!((all.count, all.listed.len()), (2 * LISTED_MAX + 1, LISTED_MAX));
         assert_eq!((all.listed[1].player.as_str(), all.listed[2].line), ("a", 3));
+    }
+
+    #[test]
+    fn metadata_of_a_file_is_checked_and_compacted() {
+        let deep = "[".repeat(33) + &"]".repeat(33);
+        let wide = format!("[1,{}2]", " ".repeat(5000));
+        let file = ["[1, 2]", &wide, "1e999", r#""\ud83d""#, &deep]
+            .map(|metadata| format!(r#"{{"player":"a","score":1,"metadata":{metadata}}}"#));
+        let (rows, bad) = read(file.join("\n").as_bytes(), Hints::default()).unwrap();
+        let kept: Vec<_> = rows.iter().map(|row| row.metadata.as_deref()).collect();
+        assert_eq!((kept, bad.count), (vec![Some("[1,2]"); 2], 3));
     }
 
     #[test]

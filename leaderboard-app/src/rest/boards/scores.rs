@@ -6,7 +6,7 @@ use http::StatusCode;
 use leaderboard_app_state::board::Submission;
 use leaderboard_app_state::log::change::{Change, SCORES_MAX};
 use leaderboard_app_state::reply::Outcome;
-use leaderboard_app_state::rules::{METADATA_BYTES_MAX, SeasonName, SeasonNameError};
+use leaderboard_app_state::rules::{SeasonName, SeasonNameError};
 use leaderboard_app_state::types::{BoardId, Player, Score};
 use raft_grpc::LogPosition;
 use schemars::JsonSchema;
@@ -153,12 +153,7 @@ impl Sent {
     /// Parses the score of a player whose name is known.
     pub(super) fn of_player(player: Player, params: &mut Params) -> Result<Self, Problem> {
         let score = params.score("score")?.ok_or_else(|| params.missing("score"))?;
-        let metadata = params.json("metadata")?;
-        let max = usize::from(METADATA_BYTES_MAX);
-        if metadata.as_ref().is_some_and(|metadata| metadata.len() > max) {
-            let detail = format!("`{}` has more than {max} bytes.", params.called("metadata"));
-            return Err(Problem::refused(Code::MetadataTooLong, detail));
-        }
+        let metadata = params.metadata("metadata")?;
         Ok(Self { player, score, metadata })
     }
 

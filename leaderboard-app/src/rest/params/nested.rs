@@ -6,6 +6,7 @@ use serde_json::Value as Json;
 use serde_json::value::RawValue;
 
 use super::{Params, Value, no_string, wrong_type};
+use crate::metadata::{self, MetadataError};
 use crate::rest::problem::{Code, Problem};
 
 impl Params {
@@ -15,24 +16,21 @@ impl Params {
         self.given[at].take_if(|value| value.is_null()).is_some()
     }
 
-    /// Any JSON value except `null`, in its shortest form, if it was given.
-    pub(crate) fn json(&mut self, name: &str) -> Result<Option<String>, Problem> {
-        let text = match self.take(name) {
+    /// The metadata of a score as it is stored, if it was given and is not `null`.
+    pub(crate) fn metadata(&mut self, name: &str) -> Result<Option<String>, Problem> {
+        let json = match self.take(name) {
             None => return Ok(None),
-            Some(value) if value.is_null() => return Ok(None),
             Some(Value::Text(text) | Value::String(text)) => Json::from(text).to_string(),
-            Some(Value::Number(text)) => text,
+            Some(Value::Number(json) | Value::Other(json)) => json,
             Some(Value::Boolean(value)) => value.to_string(),
-            Some(Value::Other(text)) => compact(&text),
         };
-        // This also refuses too much nesting, and numbers that others could not read.
-        match serde_json::from_str::<Json>(&text) {
-            Ok(_) => Ok(Some(text)),
-            Err(error) => {
-                let detail = format!("`{}{name}` cannot be kept: {error}.", self.within);
-                Err(Problem::refused(Code::MalformedJson, detail))
-            }
-        }
+        metadata::checked(&json).map_err(|error| {
+            let code = match error {
+                MetadataError::TooLong => Code::MetadataTooLong,
+                _ => Code::MalformedJson,
+            };
+            Problem::refused(code, format!("`{}` {error}.", self.called(name)))
+        })
     }
 
     /// The members of an object, if it was given.
@@ -136,21 +134,6 @@ fn object_in(
     }
 }
 
-/// Removes the white space between the parts of valid JSON.
-fn compact(json: &str) -> String {
-    let (mut in_string, mut escaped) = (false, false);
-    let stays = |character: &char| {
-        if in_string {
-            in_string = escaped || *character != '"';
-            escaped = !escaped && *character == '\\';
-            return true;
-        }
-        in_string = *character == '"';
-        !character.is_ascii_whitespace()
-    };
-    json.chars().filter(stays).collect()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -170,12 +153,12 @@ mod tests {
             ("null", None),
         ] {
             let mut params = params(&format!(r#"{{"any":{given}}}"#)).unwrap();
-            assert_eq!(params.json("any").unwrap().as_deref(), kept, "{given}");
+            assert_eq!(params.metadata("any").unwrap().as_deref(), kept, "{given}");
         }
         let deep = "[".repeat(200) + &"]".repeat(200);
         for bad in [&*deep, r#"["\ud800"]"#, "1e999"] {
             let mut params = params(&format!(r#"{{"any":{bad}}}"#)).unwrap();
-            assert!(params.json("any").is_err(), "{bad}");
+            assert!(params.metadata("any").is_err(), "{bad}");
         }
     }
 
