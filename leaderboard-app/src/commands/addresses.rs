@@ -3,10 +3,12 @@
 use std::cell::Cell;
 use std::time::{Duration, Instant};
 
+use bytes::Bytes;
 use http::{Method, StatusCode};
+use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use super::client::Client;
+use super::client::{Client, parsed};
 use super::request_error::RequestError;
 use super::view::ClusterView;
 use crate::exit::{FAILED, Failure};
@@ -88,6 +90,18 @@ impl Client {
         body: Option<&Value>,
         key: Option<&str>,
     ) -> Result<Value, Failure> {
+        self.ask_for(method, path, body, key).await
+    }
+
+    /// The same, with an answer of another type.
+    pub(super) async fn ask_for<T: DeserializeOwned>(
+        &self,
+        method: &Method,
+        path: &str,
+        body: Option<&Value>,
+        key: Option<&str>,
+    ) -> Result<T, Failure> {
+        let body = body.map(|body| Bytes::from(body.to_string()));
         let policy = Policy::UntilAnswered;
         let begin = Instant::now();
         // A later refusal without effect says nothing about an earlier try whose answer was lost.
@@ -95,10 +109,11 @@ impl Client {
         loop {
             let asked = self.in_turn(policy, |endpoint, limit| {
                 let left = self.timeout.saturating_sub(begin.elapsed()).max(PAUSE);
-                let asked = self.ask_at(endpoint, method, path, body, key, limit.min(left));
+                let asked =
+                    self.ask_with(endpoint, method, path, body.clone(), key, limit.min(left));
                 let unknown = &unknown;
                 async move {
-                    asked.await.inspect_err(|request_error| {
+                    asked.await.and_then(|said| parsed(&said)).inspect_err(|request_error| {
                         unknown.set(unknown.get() | request_error.is_unknown());
                     })
                 }

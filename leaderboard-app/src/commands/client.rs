@@ -14,6 +14,7 @@ use http_body_util::{BodyExt as _, Full, Limited};
 use hyper::body::Incoming;
 use hyper_util::client::legacy;
 use hyper_util::rt::TokioExecutor;
+use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tokio::time::timeout;
 
@@ -87,7 +88,7 @@ impl Client {
     ) -> Result<Value, RequestError> {
         let body = body.map(|body| body.to_string().into());
         let said = self.ask_with(endpoint, method, path, body, key, limit).await?;
-        Ok(parsed(&said))
+        parsed(&said)
     }
 
     /// The same, with JSON as text in both directions, because parsing a long one takes time.
@@ -129,7 +130,7 @@ impl Client {
             if answer.status() == StatusCode::OK {
                 return Ok(answer.into_body());
             }
-            let said = parsed(&read(answer).await?);
+            let said: Value = parsed(&read(answer).await?)?;
             Err(RequestError::Broken(format!("it sent something else: {said}")))
         };
         within(limit, opening).await
@@ -187,12 +188,17 @@ async fn read(answer: Response<Incoming>) -> Result<Bytes, RequestError> {
     if head.status.is_success() {
         return Ok(body);
     }
-    Err(RequestError::Refused(Refusal::of(head.status, &parsed(&body))))
+    // The status tells enough if a proxy sends an error page.
+    Err(RequestError::Refused(Refusal::of(head.status, &parsed(&body).unwrap_or_default())))
 }
 
-/// The JSON of an answer, or `null`. Other text could hold characters that a terminal obeys.
-fn parsed(body: &[u8]) -> Value {
-    serde_json::from_slice(body).unwrap_or(Value::Null)
+/// Parses an answer. The error does not quote it, because a terminal could obey its characters.
+pub(super) fn parsed<T: DeserializeOwned>(body: &[u8]) -> Result<T, RequestError> {
+    serde_json::from_slice(body).map_err(|error| {
+        RequestError::Broken(format!(
+            "it is not a leaderboard node: its answer is not JSON ({error})"
+        ))
+    })
 }
 
 /// The next piece of a body, or `None` at its end. The connection counts as lost after this time

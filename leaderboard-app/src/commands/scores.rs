@@ -5,6 +5,7 @@ use http::Method;
 use leaderboard_app_state::types::{self, Score};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Deserialize;
+use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
 use super::table::table;
@@ -185,8 +186,8 @@ pub(crate) async fn submit(args: &SubmitArgs) -> Result<(), Failure> {
 pub(crate) async fn top(args: &TopArgs) -> Result<(), Failure> {
     let client = args.endpoints.client()?;
     let path = args.ranking.path(&format!("top?n={}", args.n));
-    let said = client.ask(&Method::GET, &path, None, None).await?;
-    args.ranking.show(said, None)
+    let said: Box<RawValue> = client.ask_for(&Method::GET, &path, None, None).await?;
+    args.ranking.show(&said, None)
 }
 
 pub(crate) async fn rank(args: &RankArgs) -> Result<(), Failure> {
@@ -194,21 +195,30 @@ pub(crate) async fn rank(args: &RankArgs) -> Result<(), Failure> {
     let player = format!("players/{}", encoded(&args.player));
     if let Some(around) = args.around {
         let path = args.ranking.path(&format!("{player}/around?above={around}&below={around}"));
-        let said = client.ask(&Method::GET, &path, None, None).await?;
-        return args.ranking.show(said, Some(&args.player));
+        let said: Box<RawValue> = client.ask_for(&Method::GET, &path, None, None).await?;
+        return args.ranking.show(&said, Some(&args.player));
     }
-    let said = client.ask(&Method::GET, &args.ranking.path(&player), None, None).await?;
+    let said: Box<RawValue> =
+        client.ask_for(&Method::GET, &args.ranking.path(&player), None, None).await?;
     if args.ranking.output == Output::Json {
-        say(&said.to_string());
+        say(&one_line(&said));
         return Ok(());
     }
-    let PlayerRank { row: Row { rank, player, score }, of, percentile } = read(said)?;
+    let PlayerRank { row: Row { rank, player, score }, of, percentile } =
+        serde_json::from_str(said.get()).map_err(|_| not_ours())?;
     let player = printable(&player);
     say(&format!(
         "{player} has {score}, rank {rank} of {of}, at least as good as {percentile:.1} % of the \
          players"
     ));
     Ok(())
+}
+
+/// An answer for `--output json`. Stored metadata may be more than a [`Value`] can hold, such as
+/// `1e999`; then it is the text of the node.
+fn one_line(said: &RawValue) -> String {
+    let value = serde_json::from_str::<Value>(said.get());
+    value.map_or_else(|_| said.get().replace(['\r', '\n'], " "), |value| value.to_string())
 }
 
 impl RankingArgs {
@@ -219,12 +229,13 @@ impl RankingArgs {
         format!("/v1/boards/{}/{what}{}", encoded(&self.board), season.unwrap_or_default())
     }
 
-    fn show(&self, said: Value, marked: Option<&str>) -> Result<(), Failure> {
+    fn show(&self, said: &RawValue, marked: Option<&str>) -> Result<(), Failure> {
         if self.output == Output::Json {
-            say(&said.to_string());
+            say(&one_line(&said));
             return Ok(());
         }
-        let Rows { of, rows: players } = read(said)?;
+        let Rows { of, rows: players } =
+            serde_json::from_str(said.get()).map_err(|_| not_ours())?;
         if players.is_empty() {
             progress("nobody has a score yet");
             return Ok(());

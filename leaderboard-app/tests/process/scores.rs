@@ -1,7 +1,7 @@
 //! Commands for players and operators of a board: submit scores, follow the board, measure the
 //! cluster and back it up.
 
-use std::io::{BufRead as _, BufReader};
+use std::io::{BufRead as _, BufReader, Write as _};
 use std::path::Path;
 
 use serde_json::Value;
@@ -152,4 +152,27 @@ fn a_new_cluster_begins_with_a_backup() {
     let (code, _, stderr) = operate(&format!("backup save {file}"), &[at]);
     assert_eq!(code, Some(1));
     assert!(stderr.contains("already exists"), "{stderr}");
+}
+
+/// The output of `leaderboard top` for this body of a 200 response.
+fn top_of(body: &str, output: &str) -> (Option<i32>, String) {
+    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = listener.local_addr().unwrap().to_string();
+    let top = leaderboard(&["top", "b", "-o", output, "--endpoints", &address]).spawn().unwrap();
+    let (mut stream, _) = listener.accept().unwrap();
+    BufReader::new(&stream).lines().find(|line| line.as_ref().unwrap().is_empty());
+    write!(stream, "HTTP/1.1 200 OK\r\ncontent-length: {}\r\n\r\n{body}", body.len()).unwrap();
+    let done = top.wait_with_output().unwrap();
+    (done.status.code(), String::from_utf8(done.stdout).unwrap())
+}
+
+#[test]
+fn top_shows_any_stored_metadata_and_fails_for_other_than_json() {
+    assert_eq!(top_of("<html>", "json"), (Some(1), String::new()));
+    for metadata in ["1e999", r#""\ud83d""#, &("[".repeat(126) + &"]".repeat(126))] {
+        let row = format!(r#"{{"rank":1,"player":"eve","score":9,"metadata":{metadata}}}"#);
+        let body = format!(r#"{{"of":1,"rows":[{row}]}}"#);
+        assert_eq!(top_of(&body, "json"), (Some(0), format!("{body}\n")));
+        assert!(top_of(&body, "text").1.contains("eve"));
+    }
 }
