@@ -1,9 +1,9 @@
 //! The real disk: a directory of this machine, locked against other processes.
 
 use std::collections::BTreeMap;
-use std::fs::{self, File, Metadata, OpenOptions};
+use std::fs::{self, DirBuilder, File, Metadata, OpenOptions};
 use std::io::{self, Read};
-use std::os::unix::fs::{FileExt, MetadataExt as _};
+use std::os::unix::fs::{DirBuilderExt as _, FileExt, MetadataExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::thread;
@@ -22,16 +22,28 @@ pub(crate) const LOCK_FILE: &str = "LOCK";
 /// that was killed.
 const LOCK_PATIENCE: Duration = Duration::from_secs(2);
 
+/// The modes of a new directory and its files: only the owner has access.
+const DIRECTORY_MODE: u32 = 0o700;
+const FILE_MODE: u32 = 0o600;
+
+/// The permissions of the group, which new files take from `LOCK`.
+const GROUP_MODE: u32 = 0o060;
+
 /// A directory of real files.
 ///
 /// It holds an exclusive `flock` on `LOCK` as long as it lives. The system releases the lock when
 /// the process ends, however it ends.
+///
+/// A new directory and new files are private to their owner. If the group may read `LOCK`, it may
+/// read new files too, as far as the umask allows.
 #[derive(Debug)]
 pub struct FileDisk {
     dir: PathBuf,
     /// Stays open, because syncing it makes names durable.
     directory: File,
     lock: File,
+    /// The mode of new files.
+    mode: u32,
     /// The files that were opened for writing, by their current names.
     written: Mutex<BTreeMap<String, Inode>>,
 }
@@ -51,12 +63,12 @@ impl FileDisk {
     /// [`OpenError::Io`] if it cannot be used.
     pub fn open(dir: &Path) -> Result<Self, OpenError> {
         let failed = |doing| DiskError::of(doing, &dir.display().to_string());
-        create_durably(dir).map_err(failed("create"))?;
+        create_durably(dir, DIRECTORY_MODE).map_err(failed("create"))?;
         // An earlier run may have created it, and ended before its name was durable.
         sync_parent(dir).map_err(failed("sync the parent of"))?;
         let directory = File::open(dir).map_err(failed("open"))?;
         let mut options = OpenOptions::new();
-        options.read(true).write(true).create(true).truncate(false);
+        options.read(true).write(true).create(true).truncate(false).mode(FILE_MODE);
         let path = dir.join(LOCK_FILE);
         if !path.exists() {
             write_in_place(&directory);
@@ -64,7 +76,8 @@ impl FileDisk {
         let lock = options.open(&path);
         let lock = lock.map_err(DiskError::of("open", &path.display().to_string()))?;
         wait_for_lock(&lock, dir)?;
-        Ok(Self { dir: dir.to_owned(), directory, lock, written: Mutex::default() })
+        let mode = FILE_MODE | (lock.metadata().map_err(failed("open"))?.mode() & GROUP_MODE);
+        Ok(Self { dir: dir.to_owned(), directory, lock, mode, written: Mutex::default() })
     }
 
     fn written(&self) -> MutexGuard<'_, BTreeMap<String, Inode>> {
@@ -131,12 +144,13 @@ fn open_regular_with(options: &OpenOptions, path: &Path) -> io::Result<File> {
 }
 
 /// Creates a directory with its parents, and makes each new name durable in the directory above it.
-fn create_durably(dir: &Path) -> io::Result<()> {
+fn create_durably(dir: &Path, mode: u32) -> io::Result<()> {
     if dir.is_dir() {
         return Ok(());
     }
-    create_durably(parent_of(dir))?;
-    let created = fs::create_dir(dir);
+    // Other users may keep their directories in the same parent.
+    create_durably(parent_of(dir), 0o777)?;
+    let created = DirBuilder::new().mode(mode).create(dir);
     // Another process may have created it at the same time; the lock decides who owns it.
     if dir.is_dir() { sync_parent(dir) } else { created }
 }
@@ -198,7 +212,7 @@ impl Disk for FileDisk {
 
     fn create(&self, name: &str) -> io::Result<Box<dyn DiskFile>> {
         let mut options = OpenOptions::new();
-        options.read(true).write(true).create_new(true);
+        options.read(true).write(true).create_new(true).mode(self.mode);
         self.for_writing(name, options.open(self.dir.join(name))?)
     }
 
@@ -326,7 +340,7 @@ mod tests {
             std::thread::scope(|scope| {
                 let create = || {
                     start.wait();
-                    create_durably(&dir)
+                    create_durably(&dir, DIRECTORY_MODE)
                 };
                 let created = [(); 4].map(|()| scope.spawn(create));
                 for outcome in created.map(|thread| thread.join().unwrap()) {

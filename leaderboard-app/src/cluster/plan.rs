@@ -2,9 +2,10 @@
 
 use std::ffi::OsString;
 use std::fmt;
-use std::fs::{File, OpenOptions};
+use std::fs::{DirBuilder, File, OpenOptions};
 use std::io::{ErrorKind, Read as _, Write as _};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
@@ -217,7 +218,7 @@ impl Plan {
     /// Locks the data directory: only one launcher at a time may use it.
     fn claim_data_dir(&self) -> Result<File, String> {
         let shown = self.data_dir.display();
-        std::fs::create_dir_all(&self.data_dir).map_err(|error| {
+        DirBuilder::new().recursive(true).mode(0o700).create(&self.data_dir).map_err(|error| {
             format!("cannot create {shown}: {error}; choose another --data-dir")
         })?;
         let path = self.data_dir.join(LAUNCHER_FILE);

@@ -14,7 +14,7 @@ use raft_grpc::{
 };
 
 use super::client::Client;
-use super::download::{NewFile, download, failure, pour};
+use super::download::{NewFile, PRIVATE, create, download, failure, pour};
 use super::request_error::RequestError;
 use super::{EndpointArgs, progress as tell, say};
 use crate::commands::progress;
@@ -141,7 +141,7 @@ async fn save(client: &Client, file: &Path, stale: bool) -> Result<(), RequestEr
         if file == Path::new("-") {
             pour(client, path, false).await
         } else {
-            download(client, path, file, verify).await
+            download(client, path, file, PRIVATE, verify).await
         }
     };
     match from(client, stale).await {
@@ -205,7 +205,7 @@ fn rescue(dir: &Path, to: &Path) -> Result<(), Failure> {
         tell(&format!("its disk has lost entries, up to {lost}: another node may have them"));
     }
     let write = || {
-        let mut file = BufWriter::new(File::create(to)?);
+        let mut file = BufWriter::new(create(to, PRIVATE)?);
         Head { cluster, position, taken: timestamp }.write(&mut file)?;
         state.write(&mut file)?;
         file.into_inner().map_err(io::IntoInnerError::into_error)?.sync_all()

@@ -2,6 +2,7 @@
 
 use std::fs::{self, File};
 use std::io::{self, BufWriter, Write as _};
+use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -15,6 +16,18 @@ use crate::exit::{FAILED, Failure};
 
 /// The connection counts as lost after this time without data.
 const SILENCE_MAX: Duration = Duration::from_secs(30);
+
+/// The mode of a backup, which only administrators may take.
+pub(super) const PRIVATE: u32 = 0o600;
+
+/// The mode of a file whose readers the umask decides.
+pub(super) const ORDINARY: u32 = 0o666;
+
+/// Creates a file in place of any other, which would keep its mode and its readers.
+pub(super) fn create(file: &Path, mode: u32) -> io::Result<File> {
+    let _ = fs::remove_file(file); // If it stays, the next line fails.
+    File::options().write(true).create_new(true).mode(mode).open(file)
+}
 
 /// A new file, which gets its name when it is complete.
 pub(super) struct NewFile<'a> {
@@ -57,11 +70,12 @@ pub(super) async fn download(
     client: &Client,
     path: &str,
     file: &Path,
+    mode: u32,
     check: impl FnOnce(&Path) -> Result<String, Failure>,
 ) -> Result<(), RequestError> {
     let new = NewFile::called(file).map_err(RequestError::Failed)?;
     let fetched = client.in_turn(Policy::UntilAnswered, |endpoint, limit| {
-        fetch(client, endpoint, path, &new.incomplete, limit)
+        fetch(client, endpoint, path, &new.incomplete, mode, limit)
     });
     fetched.await.inspect_err(|_| drop(fs::remove_file(&new.incomplete)))?;
     new.finish(Ok(()), check).map_err(RequestError::Failed)
@@ -73,11 +87,12 @@ async fn fetch(
     endpoint: &str,
     path: &str,
     to: &Path,
+    mode: u32,
     limit: Duration,
 ) -> Result<(), RequestError> {
     let mut body = client.open(endpoint, path, None, limit).await?;
     let failed = |error: io::Error| RequestError::Failed(failure(to, &error));
-    let mut file = BufWriter::new(File::create(to).map_err(failed)?);
+    let mut file = BufWriter::new(create(to, mode).map_err(failed)?);
     let bar = progress::of_bytes("saving", body.size_hint().exact());
     while let Some(frame) = next_frame(&mut body, SILENCE_MAX).await? {
         file.write_all(&frame).map_err(failed)?;

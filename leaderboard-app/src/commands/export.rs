@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use clap::{Args, ValueEnum as _};
 
 use super::EndpointArgs;
-use super::download::{download, pour};
+use super::download::{ORDINARY, download, pour};
 use super::scores::{encoded, name};
 use crate::exit::{BAD_USAGE, FAILED, Failure};
 use crate::score_files::{Format, Hints, Reader};
@@ -71,7 +71,7 @@ pub(crate) async fn export(args: &ExportArgs) -> Result<(), Failure> {
     let exported = if args.file == Path::new("-") {
         pour(&client, &path, true).await
     } else {
-        download(&client, &path, &args.file, |file| check(file, format)).await
+        download(&client, &path, &args.file, ORDINARY, |file| check(file, format)).await
     };
     exported.map_err(|request_error| request_error.tell(client.guessing))
 }

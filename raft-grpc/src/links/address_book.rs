@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
+use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError, mpsc};
 use std::time::Duration;
@@ -170,7 +171,13 @@ impl Saver {
             while let Ok(text) = queue.recv() {
                 let newest = queue.try_iter().last().unwrap_or(text);
                 let temporary = path.with_extension("tmp");
-                let written = std::fs::write(&temporary, newest)
+                let written = std::fs::File::options()
+                    .write(true)
+                    .create(true)
+                    .truncate(true)
+                    .mode(0o600)
+                    .open(&temporary)
+                    .and_then(|mut file| std::io::Write::write_all(&mut file, newest.as_bytes()))
                     .and_then(|()| std::fs::rename(&temporary, &path));
                 if let Err(error) = written {
                     tracing::debug!(target: "raft_grpc::address_book", node = %own, "cannot write {}: {error}", path.display());
