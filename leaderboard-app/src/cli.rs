@@ -60,6 +60,9 @@ struct Cli {
     command: Command,
     #[command(flatten)]
     common: CommonArgs,
+    /// Warnings about the configuration file, which is read before logging starts.
+    #[arg(skip)]
+    warnings: Vec<String>,
 }
 
 #[derive(Debug, clap::Args)]
@@ -287,11 +290,12 @@ fn run_alone(cli: &Cli) -> Option<ExitCode> {
 /// Reads flags, environment and configuration file.
 fn parse(args: &[OsString]) -> Result<Cli, clap::Error> {
     let mut command = variables::as_people_set_them(Cli::command());
+    let mut warnings = Vec::new();
     if let Some(path) = config_file::path_in(&command, args) {
-        command = config_file::with_defaults_of(command, &path)?;
+        (command, warnings) = config_file::with_defaults_of(command, &path, args)?;
     }
     let matches = lone_node::with_defaults(command, args).try_get_matches_from(args)?;
-    Cli::from_arg_matches(&matches)
+    Ok(Cli { warnings, ..Cli::from_arg_matches(&matches)? })
 }
 
 /// The future of the command. Boxed, because one function with all of them takes long to compile.
@@ -400,7 +404,7 @@ fn log_filter(text: &str) -> Result<String, String> {
     }
 }
 
-fn start_logging(Cli { command, common }: &Cli) {
+fn start_logging(Cli { command, common, warnings }: &Cli) {
     let serves = matches!(command, Command::Node(_) | Command::Balancer(_));
     let filter = common.log.as_deref().unwrap_or(if serves { "info" } else { "warn" });
     let colour = std::io::stderr().is_terminal()
@@ -414,4 +418,7 @@ fn start_logging(Cli { command, common }: &Cli) {
         LogFormat::Human => lines.try_init(),
         LogFormat::Json => lines.json().flatten_event(true).try_init(),
     };
+    for warning in warnings {
+        tracing::warn!("{warning}");
+    }
 }

@@ -1,12 +1,16 @@
 //! The TOML file of `--config`: its values become the defaults of the options, so that flags and
 //! environment win over it and everything is checked in one way.
 
+use std::any::TypeId;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
 use clap::error::ErrorKind;
-use clap::{Arg, Command};
+use clap::parser::ValueSource;
+use clap::{Arg, ArgMatches, Command};
 use toml::{Table, Value};
+
+mod paths;
 
 /// The configuration file that the arguments or the environment name, if any. Other mistakes in the
 /// arguments are ignored here.
@@ -16,11 +20,15 @@ pub(super) fn path_in(command: &Command, args: &[OsString]) -> Option<PathBuf> {
     innermost.try_get_one::<PathBuf>("config").ok().flatten().cloned()
 }
 
-/// The same command with the file's values as defaults.
+/// The same command with the file's values as defaults, and warnings for the log.
 ///
 /// # Errors
-/// If the file cannot be read, is not TOML, or has a key that no option has.
-pub(super) fn with_defaults_of(mut command: Command, path: &Path) -> Result<Command, clap::Error> {
+/// If the file cannot be read, is not TOML, has a key that no option has, or an ambiguous path.
+pub(super) fn with_defaults_of(
+    mut command: Command,
+    path: &Path,
+    args: &[OsString],
+) -> Result<(Command, Vec<String>), clap::Error> {
     let fail = |command: &mut Command, kind, what: &dyn std::fmt::Display| {
         command.error(kind, format!("the configuration file {}: {what}", path.display()))
     };
@@ -45,13 +53,36 @@ pub(super) fn with_defaults_of(mut command: Command, path: &Path) -> Result<Comm
             value => command = with_default(command, key, value, |key| unknown = Some(key)),
         }
     }
-    match unknown {
-        None => Ok(command),
-        Some(key) => {
-            let what = format!("`{key}` is not an option, or has the wrong type; see --help");
-            Err(fail(&mut command, ErrorKind::UnknownArgument, &what))
+    if let Some(key) = unknown {
+        let what = format!("`{key}` is not an option, or has the wrong type; see --help");
+        return Err(fail(&mut command, ErrorKind::UnknownArgument, &what));
+    }
+    let matches = command.clone().ignore_errors(true).try_get_matches_from(args).ok();
+    let mut warnings = Vec::new();
+    if let Some((name, matches)) = matches.as_ref().and_then(ArgMatches::subcommand)
+        && let Some(Value::Table(options)) = table.get(name)
+    {
+        for (key, value) in options {
+            let id = command.find_subcommand(name).and_then(|it| path_option(it, key, matches));
+            let (Some(id), Some(text)) = (id, value.as_str()) else { continue };
+            let (found, warning) = paths::resolve(key, text, path)
+                .map_err(|why| fail(&mut command, ErrorKind::ValueValidation, &why))?;
+            warnings.extend(warning);
+            let set = |arg: Arg| arg.default_value(found.into_os_string());
+            command = command.mut_subcommand(name, |subcommand| subcommand.mut_arg(id, set));
         }
     }
+    Ok((command, warnings))
+}
+
+/// The option `--key`, if it takes a path, and neither a flag nor a variable overrides the file.
+fn path_option(command: &Command, key: &str, matches: &ArgMatches) -> Option<clap::Id> {
+    let flag = key.replace('_', "-");
+    let option = command.get_arguments().find(|arg| arg.get_long() == Some(&flag))?;
+    let source = matches.value_source(option.get_id().as_str());
+    let is_path = option.get_value_parser().type_id() == TypeId::of::<PathBuf>();
+    (is_path && source.is_none_or(|it| it == ValueSource::DefaultValue))
+        .then(|| option.get_id().clone())
 }
 
 /// Sets the default of the option `--key`. Reports the key if there is no such option, or if no

@@ -119,12 +119,12 @@ fn a_configuration_file_gives_defaults_and_flags_win() {
     let Command::Node(node) = cli.command else { panic!("asked for a node") };
     let args = node.args;
     assert_eq!(args.id.get(), 2);
-    assert_eq!(args.data_dir, PathBuf::from("from file"));
+    assert_eq!(args.data_dir, file.path().with_file_name("from file"));
     assert_eq!(args.peers.len(), 2);
     assert_eq!(args.http_peers.len(), 1);
     assert_eq!(args.http, "0.0.0.0:99");
-    assert_eq!(args.tls_ca, Some("ca.pem".into()));
-    assert_eq!((args.tls_cert, args.tls_key), (Some("n2.pem".into()), None));
+    assert_eq!(args.tls_ca, Some(file.path().with_file_name("ca.pem")));
+    assert_eq!((args.tls_cert, args.tls_key), (Some(file.path().with_file_name("n2.pem")), None));
     assert!(args.insecure_peers);
     assert_eq!(args.election_timeout.as_millis(), 900);
     let args = node_of(&format!("leaderboard --config {path} node --id 1 --election-timeout 1s"));
