@@ -16,7 +16,6 @@ use tokio::task::JoinHandle;
 use crate::edge::protection::{Guard, Protection, ProtectionError};
 use crate::edge::recorder;
 use crate::edge::server::{self, Limits};
-use crate::edge::trunk::TrunkServer;
 use crate::rest::disk_room::DiskRoom;
 use crate::rest::memory::{self, Memory};
 use crate::rest::note;
@@ -31,6 +30,7 @@ mod season_clock;
 use crate::rest::erasure::Erasure;
 pub use args::NodeArgs;
 pub(crate) use args::{NODE_HELP, NodeOptions, member, members, node_id};
+use handler::{ClientHandler, Service};
 
 /// How many boards clients may create, unless [`Protection::boards_max`] is set.
 const BOARDS_MAX: usize = 20_000;
@@ -140,8 +140,29 @@ fn begin_duties(api: &Arc<Api>, data_dir: PathBuf, addresses: joining::Addresses
     tokio::spawn(agreement::run(api.raft.clone(), agreement::INTERVAL, stopping()));
 }
 
+/// Serves HTTP until a value arrives at `stop`.
+async fn serve(
+    listener: TcpListener,
+    limits: Limits,
+    service: Arc<Service>,
+    drain: watch::Sender<bool>,
+    stop: oneshot::Receiver<()>,
+) {
+    let stop = async move {
+        // If the sender is dropped, the node keeps running, as documented.
+        if stop.await.is_err() {
+            std::future::pending::<()>().await;
+        }
+    };
+    let guard = Arc::clone(&service.guard);
+    let client =
+        move |peer: SocketAddr| ClientHandler { service: Arc::clone(&service), peer: peer.ip() };
+    server::serve(listener, guard, limits, client, drain, stop).await;
+}
+
 impl Node {
-    /// Binds both ports, recovers the log and answers. Must run inside a tokio runtime.
+    /// Binds both ports, recovers the log and answers. During the recovery, `/livez` answers and
+    /// all else gets 503. Must run inside a tokio runtime.
     ///
     /// # Errors
     /// If a port is taken, or the Raft node does not start; then nothing runs.
@@ -176,7 +197,15 @@ impl Node {
         let joining = joining::Addresses::of(&raft, own.clone());
         http_peers.extend(own.map(|own| (node, own)));
         let (request_timeout, data_dir) = (raft.request_timeout, raft.data_dir.clone());
-        let (raft, life) = raft_grpc::start(raft, Leaderboard::default()).await?;
+        let service = Arc::new(Service::starting(node, Arc::clone(&guard)));
+        let (drain, draining) = watch::channel(false);
+        let (stop_serving, stop) = oneshot::channel();
+        // Not yet a task, so that a failed or cancelled start releases the port.
+        let mut serving = Box::pin(serve(listener, limits, Arc::clone(&service), drain, stop));
+        let (raft, life) = tokio::select! {
+            started = raft_grpc::start(raft, Leaderboard::default()) => started?,
+            () = &mut serving => unreachable!("only `stop_serving` ends the server"),
+        };
         let stopping = watch::Sender::new(false);
         let streams = Streams::new(raft.clone(), stopping.subscribe(), connections_max);
         let api = Arc::new(Api {
@@ -194,29 +223,11 @@ impl Node {
             memory,
             commands: 1.into(),
             cluster_id: OnceLock::new(),
-            erasure: Erasure::new(raft.clone()),
+            erasure: Erasure::new(raft.clone(), data_dir.clone()),
         });
         begin_duties(&api, data_dir, joining);
-        let (stop_serving, stop) = oneshot::channel();
-        let stop = async move {
-            // If the sender is dropped, the node keeps running, as documented.
-            if stop.await.is_err() {
-                std::future::pending::<()>().await;
-            }
-        };
-        let rest = Arc::new(Rest::new(Arc::clone(&api), Arc::clone(&guard)));
-        let drain = watch::Sender::new(false);
-        let for_trunks = Arc::clone(&rest);
-        let answer = move |request, peer| {
-            let rest = Arc::clone(&for_trunks);
-            async move { rest.answer(request, peer).await }
-        };
-        let trunk_server = TrunkServer::new(answer, head_timeout, drain.subscribe());
-        let client = move |peer: SocketAddr| {
-            let (rest, trunk_server) = (Arc::clone(&rest), trunk_server.clone());
-            handler::ClientHandler { rest, trunk_server, peer: peer.ip() }
-        };
-        let serving = tokio::spawn(server::serve(listener, guard, limits, client, drain, stop));
+        service.open(Rest::new(Arc::clone(&api), guard), head_timeout, draining);
+        let serving = tokio::spawn(serving);
         tracing::info!(node = node.get(), %address, "the node answers HTTP");
         Ok(Self { address, raft, api, serving, stop_serving, life })
     }
@@ -306,7 +317,12 @@ pub(crate) async fn run_with(
     shutdown: impl Future<Output = ()>,
 ) -> Result<(), NodeError> {
     let settings = options.into_settings().await?;
-    tracing::info!("the data is in {}", settings.raft.data_dir.display());
+    let dir = &settings.raft.data_dir;
+    let absolute = std::path::absolute(dir).unwrap_or_else(|_| dir.clone());
+    tracing::info!("the data is in {}", absolute.display());
+    if dir.starts_with("~") {
+        tracing::warn!("no shell has expanded the `~` in --data-dir: it is a directory's name");
+    }
     // A signal during a long recovery must not wait for its end.
     let mut shutdown = std::pin::pin!(shutdown);
     let node = tokio::select! {

@@ -58,6 +58,7 @@ mod rankings;
 mod reading;
 mod request;
 mod reset_time;
+pub(crate) mod starting;
 mod stream;
 mod tags;
 mod votes;

@@ -70,6 +70,7 @@ fn advice(refusal: &Refusal) -> &'static str {
             "A majority of the voters must run: check with `leaderboard status`. An election \
              takes only a moment."
         }
+        "loading" => "Wait until it has started, as with `leaderboard status --wait 5m`.",
         "unknown_member" => {
             "`leaderboard members list` shows the members; `leaderboard members add` adds one."
         }

@@ -23,7 +23,7 @@ pub(super) async fn run(args: &EndpointArgs) -> Result<(), Failure> {
                     failed += 1;
                     progress(&format!(
                         "{endpoint}: removed players are still in its log. That needs a majority, \
-                         free space, and with many players a longer --timeout"
+                         free space, and with many players a longer --timeout. The node logs the cause"
                     ));
                 }
             }

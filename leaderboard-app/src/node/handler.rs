@@ -2,23 +2,57 @@
 
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use http::{Request, Response};
 use hyper::body::Incoming;
+use raft_grpc::NodeId;
+use tokio::sync::{SetOnce, watch};
+use tokio::time::timeout;
 
 use crate::edge::body::Body;
 use crate::edge::connection::exchange::Watched;
 use crate::edge::connection::framing::FramingError;
 use crate::edge::connection::slots::Busy;
+use crate::edge::protection::Guard;
 use crate::edge::server::Handler;
 use crate::edge::trunk::{TrunkServer, wants_trunk};
-use crate::rest::Rest;
+use crate::rest::{Rest, starting};
+
+/// How long a request waits for a node that starts, so that clients do not notice a quick start.
+/// It is less than the time limit of the balancer's probes.
+const START_PATIENCE: Duration = Duration::from_millis(250);
+
+/// What the connections of a node share.
+pub(super) struct Service {
+    node: NodeId,
+    pub(super) guard: Arc<Guard>,
+    /// Empty while the node loads its log and snapshot.
+    started: SetOnce<(Arc<Rest>, TrunkServer)>,
+}
+
+impl Service {
+    pub(super) fn starting(node: NodeId, guard: Arc<Guard>) -> Self {
+        Self { node, guard, started: SetOnce::new() }
+    }
+
+    /// Passes requests to the routes from now on, also on connections that are open.
+    pub(super) fn open(&self, rest: Rest, head_timeout: Duration, drain: watch::Receiver<bool>) {
+        let rest = Arc::new(rest);
+        let for_trunks = Arc::clone(&rest);
+        let answer = move |request, peer| {
+            let rest = Arc::clone(&for_trunks);
+            async move { rest.answer(request, peer).await }
+        };
+        let opened = self.started.set((rest, TrunkServer::new(answer, head_timeout, drain)));
+        debug_assert!(opened.is_ok(), "a node starts once");
+    }
+}
 
 /// Answers one client.
 #[derive(Clone)]
 pub(super) struct ClientHandler {
-    pub(super) rest: Arc<Rest>,
-    pub(super) trunk_server: TrunkServer,
+    pub(super) service: Arc<Service>,
     pub(super) peer: IpAddr,
 }
 
@@ -30,20 +64,29 @@ impl Handler for ClientHandler {
         request: &mut Request<Incoming>,
         busy: impl FnOnce() -> Busy,
     ) -> Option<Response<Body>> {
+        let Service { node, guard, started } = &*self.service;
         wants_trunk(request).then(|| {
-            let refused = self.rest.refuse_trunk(request, self.peer);
-            refused.unwrap_or_else(|| self.trunk_server.accept(request, self.peer, busy()))
+            let Some((rest, trunk_server)) = started.get() else {
+                return starting::answer(*node, guard, request, None);
+            };
+            let refused = rest.refuse_trunk(request, self.peer);
+            refused.unwrap_or_else(|| trunk_server.accept(request, self.peer, busy()))
         })
     }
 
     async fn answer(
         &self,
-        request: Request<Watched<Incoming>>,
+        mut request: Request<Watched<Incoming>>,
         refusal: Option<FramingError>,
     ) -> Response<Body> {
-        match refusal {
-            None => self.rest.answer(request.map(Body::new), self.peer).await,
-            Some(refusal) => self.rest.refuse(refusal),
+        let Service { node, guard, started } = &*self.service;
+        if !started.initialized() {
+            let _ = timeout(START_PATIENCE, started.wait()).await;
+        }
+        match (started.get(), refusal) {
+            (None, refusal) => starting::answer(*node, guard, &mut request, refusal),
+            (Some((rest, _)), None) => rest.answer(request.map(Body::new), self.peer).await,
+            (Some((rest, _)), Some(refusal)) => rest.refuse(refusal),
         }
     }
 }

@@ -293,7 +293,11 @@ struct Alive {
 
 /// Reports that the process runs and answers, but nothing about the cluster.
 pub(crate) async fn livez(api: Arc<Api>, _: Request) -> Result<Response, Problem> {
-    Ok(json(&Alive { status: "alive", node: api.node.get() }))
+    Ok(alive(api.node))
+}
+
+pub(super) fn alive(node: NodeId) -> Response {
+    json(&Alive { status: "alive", node: node.get() })
 }
 
 #[derive(Serialize, JsonSchema)]

@@ -2,8 +2,10 @@
 //! their names until it is shortened, which a quiet cluster may not do for months.
 
 use std::fmt::Display;
+use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
+use std::{fs, io};
 
 use leaderboard_app_state::leaderboard::Leaderboard;
 use leaderboard_app_state::log::change::Change;
@@ -23,13 +25,14 @@ type Removal = (u64, LogIndex);
 /// The erasure of removed persons from the disk of this node.
 pub(crate) struct Erasure {
     raft: RaftHandle<Leaderboard>,
+    data_dir: PathBuf,
     /// The last removal whose player is no longer on the disk.
     done: Mutex<Removal>,
 }
 
 impl Erasure {
-    pub(crate) const fn new(raft: RaftHandle<Leaderboard>) -> Self {
-        Self { raft, done: Mutex::new((0, LogIndex(0))) }
+    pub(crate) const fn new(raft: RaftHandle<Leaderboard>, data_dir: PathBuf) -> Self {
+        Self { raft, data_dir, done: Mutex::new((0, LogIndex(0))) }
     }
 
     /// Erases removed persons from time to time, until the node stops.
@@ -55,7 +58,11 @@ impl Erasure {
     /// Erases the players that were removed up to this entry. Call it after a snapshot of a later
     /// state. Returns the newest snapshot; `None` if it did not succeed, and then it is still due.
     pub(crate) async fn erase(&self, removal: Removal, timeout: Duration) -> Option<SnapshotId> {
-        match self.forget_log(timeout).await {
+        let erased = async {
+            let snapshot = self.forget_log(timeout).await?;
+            self.forget_quarantined(removal, timeout).await.map(|()| snapshot)
+        };
+        match erased.await {
             Ok(snapshot) => {
                 let mut done = self.done.lock().unwrap_or_else(PoisonError::into_inner);
                 *done = removal.max(*done);
@@ -82,8 +89,64 @@ impl Erasure {
         raft.forget(timeout).await.map_err(text)?;
         Ok(snapshot)
     }
+
+    /// Deletes the files that a start has set aside as damaged: they have names too.
+    async fn forget_quarantined(&self, removal: Removal, timeout: Duration) -> Result<(), String> {
+        // A snapshot does not tell whether anybody was removed. That mere chance must not cost the
+        // only copy of entries.
+        let is_alone = self.raft.status().raft.membership.voters().len() < 2;
+        let keeps_segments = is_alone && removal.1 == LogIndex(0);
+        let dir = self.data_dir.clone();
+        let deleted = tokio::task::spawn_blocking(move || delete_quarantined(&dir, keeps_segments));
+        tokio::time::timeout(timeout, deleted).await.map_err(text)?.map_err(text)?.map_err(text)
+    }
+}
+
+/// Deletes `snapshot-….broken` and `segment-….broken`. Fails if one stays.
+fn delete_quarantined(dir: &Path, keeps_segments: bool) -> io::Result<()> {
+    let mut kept = Vec::new();
+    for file in fs::read_dir(dir)? {
+        let file = file?;
+        let (name, path) = (file.file_name(), file.path());
+        let name = name.to_str().and_then(|name| name.strip_suffix(".broken"));
+        match name.and_then(|name| name.split_once('-')) {
+            Some(("segment", _)) if keeps_segments => kept.push(path.display().to_string()),
+            Some(("segment" | "snapshot", _)) => {
+                let named = |error| io::Error::other(format!("{}: {error}", path.display()));
+                fs::remove_file(&path).map_err(named)?;
+                tracing::info!(target: "leaderboard_app::node::erasure", "deleted {}, which may have had removed players", path.display());
+            }
+            _ => {}
+        }
+    }
+    fs::File::open(dir)?.sync_all()?;
+    if kept.is_empty() {
+        return Ok(());
+    }
+    let kept = kept.join(", ");
+    Err(io::Error::other(format!("no other node has the entries in {kept}: move or delete them")))
 }
 
 fn text(error: impl Display) -> String {
     error.to_string()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn quarantined_files_are_deleted_unless_they_are_the_only_copy() {
+        let dir = tempfile::tempdir().unwrap();
+        let names = ["snapshot-1-2.broken", "segment-1-2.broken", "segment-1-3", "my-notes.broken"];
+        let files = names.map(|name| dir.path().join(name));
+        for file in &files {
+            fs::write(file, "name").unwrap();
+        }
+        let error = delete_quarantined(dir.path(), true).unwrap_err();
+        assert!(error.to_string().contains(names[1]), "{error}");
+        assert_eq!(files.each_ref().map(|file| file.exists()), [false, true, true, true]);
+        delete_quarantined(dir.path(), false).unwrap();
+        assert_eq!(files.each_ref().map(|file| file.exists()), [false, false, true, true]);
+    }
 }

@@ -5,8 +5,10 @@
 mod alone;
 mod files;
 mod operate;
+mod private;
 mod running;
 mod scores;
+mod starting;
 mod tls;
 mod unheard;
 

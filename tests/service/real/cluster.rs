@@ -133,7 +133,7 @@ impl Cluster {
         let mut cluster = Self { nodes, raft: raft.to_vec(), balancer, data };
         let client = Client::new();
         for node in &mut cluster.nodes {
-            if !node.comes_to_answer(&client, "/livez").await? {
+            if !node.comes_to_answer(&client, "/openapi.json").await? {
                 return Ok(None);
             }
         }
@@ -223,7 +223,7 @@ impl Cluster {
     }
 
     async fn comes_back(&mut self, id: usize) -> Result<()> {
-        let answers = self.nodes[id - 1].comes_to_answer(&Client::new(), "/livez").await?;
+        let answers = self.nodes[id - 1].comes_to_answer(&Client::new(), "/openapi.json").await?;
         answers.then_some(()).ok_or_else(|| "its port was taken".into())
     }
 
@@ -291,7 +291,7 @@ impl Cluster {
         let log = keep.join(format!("node-{id}.log"));
         self.nodes.push(Process::start(free[0], &[], arguments, log)?);
         let node = self.nodes.last_mut().expect("pushed just now");
-        if !node.comes_to_answer(&Client::new(), "/livez").await? {
+        if !node.comes_to_answer(&Client::new(), "/openapi.json").await? {
             return Err("its port was taken".into());
         }
         Ok(id)

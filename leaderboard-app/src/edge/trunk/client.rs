@@ -237,6 +237,9 @@ async fn upgrade(
             if [StatusCode::UNAUTHORIZED, StatusCode::FORBIDDEN].contains(&welcome.status()) {
                 return Err(io::Error::new(io::ErrorKind::PermissionDenied, "it needs a key"));
             }
+            if welcome.status() == StatusCode::SERVICE_UNAVAILABLE {
+                return Err(io::Error::other("it is starting"));
+            }
             let accepted = welcome.status() == StatusCode::SWITCHING_PROTOCOLS
                 && welcome.headers().get(UPGRADE) == Some(&PROTOCOL);
             return Ok(accepted.then_some(bytes));

@@ -1,0 +1,42 @@
+//! The responses of a node that still loads its log and snapshot.
+
+use http::header::{CACHE_CONTROL, X_CONTENT_TYPE_OPTIONS};
+use http::{HeaderValue, Method, Request};
+use raft_grpc::NodeId;
+
+use super::cluster::alive;
+use super::problem::{Code, Problem};
+use crate::edge::body::Response;
+use crate::edge::connection::framing::FramingError;
+use crate::edge::headers::{RAFT_NODE, REQUEST_ID};
+use crate::edge::protection::{Guard, preflight_answer};
+use crate::edge::request_id;
+use crate::routes;
+
+/// Answers `/livez`, and refuses all else without effect. It asks for no key, because `/readyz`
+/// tells everybody as much.
+pub(crate) fn answer<B>(
+    node: NodeId,
+    guard: &Guard,
+    request: &mut Request<B>,
+    refusal: Option<FramingError>,
+) -> Response {
+    let visit = guard.visit(request);
+    let is_read = [Method::GET, Method::HEAD].contains(request.method());
+    let mut response = match refusal {
+        Some(refusal) => Problem::of_framing(refusal).render(None),
+        None if visit.only_asks() => preflight_answer(),
+        None if is_read && request.uri().path() == routes::LIVEZ.pattern => alive(node),
+        None => {
+            let detail = "This node is starting: it loads its log and snapshot.";
+            Problem::try_again(Code::Loading, detail).render(None)
+        }
+    };
+    let headers = response.headers_mut();
+    headers.insert(RAFT_NODE, node.get().into());
+    headers.insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
+    headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
+    headers.insert(REQUEST_ID, request_id::settle(request.headers_mut()));
+    visit.mark(headers);
+    response
+}

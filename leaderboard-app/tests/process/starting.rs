@@ -1,0 +1,48 @@
+//! A node that loads its log is alive, and says that it is starting.
+
+use std::collections::BTreeMap;
+use std::net::TcpStream;
+use std::sync::mpsc;
+use std::time::Instant;
+
+use leaderboard_app::node::{Node, NodeSettings};
+use raft_grpc::{NodeConfig, NodeId};
+
+use crate::operate::free_addresses;
+use crate::running::{PATIENCE, leaderboard, request, run, wait_until_ready};
+
+#[test]
+fn node_while_it_loads_is_alive_and_refuses_all_else() {
+    let directory = tempfile::tempdir().unwrap();
+    let [http] = free_addresses();
+    let id = NodeId::new(1).unwrap();
+    let peers = BTreeMap::from([(id, "127.0.0.1:1".to_owned())]);
+    let raft = NodeConfig::new("c", id, directory.path(), "127.0.0.1:0".parse().unwrap(), peers);
+    let mut runtime = tokio::runtime::Builder::new_multi_thread();
+    let runtime = runtime.worker_threads(1).max_blocking_threads(1).enable_all().build().unwrap();
+    // The log cannot be opened while this has the only thread for it.
+    let (release, held) = mpsc::channel::<()>();
+    runtime.spawn_blocking(move || held.recv());
+    let starting = runtime.spawn(Node::start(NodeSettings::new(raft, http)));
+    let deadline = Instant::now() + PATIENCE;
+    while TcpStream::connect(http).is_err() {
+        assert!(Instant::now() < deadline, "the node does not listen");
+        std::thread::yield_now();
+    }
+    let address = http.to_string();
+    assert!(request(&address, "GET /livez").starts_with("HTTP/1.1 200"));
+    for head in ["GET /readyz", "POST /add_vote?player=a"] {
+        let answer = request(&address, head);
+        for part in ["HTTP/1.1 503", r#""loading""#, r#""not_applied""#, r#""safe""#] {
+            assert!(answer.contains(part), "{answer}");
+        }
+    }
+    let (code, stderr) = run(leaderboard(&["transfer", "--endpoints", &address]));
+    assert_eq!((code, stderr.contains("is starting")), (Some(1), true), "{stderr}");
+
+    drop(release);
+    let node = runtime.block_on(starting).unwrap().unwrap();
+    wait_until_ready(&address);
+    assert!(request(&address, "POST /add_vote?player=a").contains(r#""score":1,"#));
+    runtime.block_on(node.stop()).unwrap();
+}
