@@ -5,7 +5,7 @@ use std::io::Read;
 
 use serde_json::value::RawValue;
 
-use super::columns::{Chosen, Columns, Unclear};
+use super::columns::{Chosen, Columns, Unclear, plain};
 use super::number::{self, DecimalMark};
 use super::text::{ITEM_BYTES_MAX, Text, utf8};
 use super::{BadRow, Fault, Hints, Row, stop};
@@ -36,9 +36,10 @@ impl Json {
             b'{' => {
                 let first = head.split(|byte| matches!(byte, b'\r' | b'\n')).next()?;
                 if let Ok(fields) = serde_json::from_slice::<BTreeMap<String, &RawValue>>(first) {
-                    // A list inside of an object is the list of the rows.
-                    let has_list = fields.values().any(|value| {
-                        let list = value.get().strip_prefix('[');
+                    // A list inside of an object is the list of the rows, unless it is metadata.
+                    let has_list = fields.iter().any(|(name, value)| {
+                        let list =
+                            value.get().strip_prefix('[').filter(|_| plain(name) != "metadata");
                         list.is_some_and(|list| is_list_of_rows(list.as_bytes()))
                     });
                     return Some(if has_list { Self::Lists(None) } else { Self::Lines });
@@ -50,7 +51,8 @@ impl Json {
                     !is_text
                         && (**byte == b'}' || **byte == b'[' && is_list_of_rows(&head[at + 1..]))
                 });
-                let is_list = found.is_some_and(|(_, byte)| *byte == b'[');
+                let is_list = found
+                    .is_some_and(|(at, byte)| *byte == b'[' && !is_before_metadata(&head[..at]));
                 Some(if is_list { Self::Lists(None) } else { Self::Values })
             }
             _ => None,
@@ -113,6 +115,12 @@ fn without_comments(mut bytes: &[u8]) -> &[u8] {
         let end = bytes.iter().position(|byte| matches!(byte, b'\r' | b'\n'));
         bytes = &bytes[end.unwrap_or(bytes.len())..];
     }
+}
+
+/// Whether these bytes end with the name of the field `metadata`.
+fn is_before_metadata(bytes: &[u8]) -> bool {
+    let name = bytes.trim_ascii_end().strip_suffix(b":").unwrap_or_default();
+    name.trim_ascii_end().to_ascii_lowercase().ends_with(b"\"metadata\"")
 }
 
 /// Whether these bytes after a bracket begin with a row.

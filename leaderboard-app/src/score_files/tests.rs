@@ -256,6 +256,16 @@ fn a_chosen_column_that_is_missing_is_told() {
     }
 }
 
+#[test]
+fn metadata_with_a_list_is_not_taken_for_the_rows() {
+    for metadata in [r#"[{"lap":1}]"#, r#"[["red",3]]"#] {
+        for gap in ["", "\n"] {
+            let row = format!(r#"{{"player":"a",{gap}"score":1,"metadata": {metadata}}}"#);
+            assert_eq!(read(format!("{row}\n{row}\n")), (vec![("a".to_owned(), 1); 2], vec![]));
+        }
+    }
+}
+
 /// With quadratic time, each of these files takes minutes.
 #[test]
 fn reading_hostile_files_takes_linear_time() {
