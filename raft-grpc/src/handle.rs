@@ -379,7 +379,7 @@ impl<S: StateMachine> RaftHandle<S> {
     /// Deletes the log up to the older of this node's two snapshots from its disk, and returns when
     /// that is done. Without it, these entries stay until the log has grown. To erase a secret,
     /// remove it from the state machine, take two [snapshots](Self::snapshot) at different indexes,
-    /// and then call this.
+    /// and then call this. Files that a start has set aside as `.broken` stay: delete them yourself.
     ///
     /// # Errors
     /// [`OrderError::NoSnapshot`] if there is only one, and [`OrderError::Timeout`] if the disk had
