@@ -149,6 +149,7 @@ pub use host::Host;
 pub use inbox::QueueDepths;
 pub use inbox::pending::Applied;
 pub use links::peer::PeerLink;
+pub use links::resolver::Resolver;
 pub use local::LocalCluster;
 pub use missing_log::MissingLog;
 pub use node::{NodeTask, start, start_on};

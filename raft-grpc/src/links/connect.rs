@@ -50,6 +50,10 @@ pub(crate) enum LinkError {
     NoAddress,
     #[error("cannot connect: {}", chain(.0))]
     Connect(#[from] tonic::transport::Error),
+    #[error("{0}")]
+    Dns(io::Error),
+    #[error("{dns}, and cannot connect to its last known address: {}", chain(.error))]
+    Outdated { dns: String, error: tonic::transport::Error },
     #[error("{}", describe(.0))]
     Status(#[from] Status),
     #[error("refused: {0}")]
@@ -72,7 +76,7 @@ impl LinkError {
     /// Whether the peer's machine refused the connection, so no process listens at the address. A
     /// slow or unreachable machine does not reply.
     fn says_that_nobody_listens(&self) -> bool {
-        let Self::Connect(error) = self else { return false };
+        let (Self::Connect(error) | Self::Outdated { error, .. }) = self else { return false };
         let mut causes = std::iter::successors(error.source(), |&cause| cause.source());
         causes.any(|cause| {
             let cause = cause.downcast_ref::<io::Error>();
@@ -157,7 +161,8 @@ async fn connect_to(
     address: &str,
     keepalive_timeout: Duration,
 ) -> Result<RaftClient<Channel>, LinkError> {
-    let connector = Connector::new(&identity.security, peer, CONNECT_TIMEOUT);
+    let connector =
+        Connector::new(&identity.security, identity.resolver.clone(), peer, CONNECT_TIMEOUT);
     let endpoint = Endpoint::from_shared(format!("http://{address}"))?
         .connect_timeout(CONNECT_TIMEOUT)
         .initial_stream_window_size(STREAM_WINDOW_BYTES)
@@ -165,8 +170,14 @@ async fn connect_to(
         .http2_keep_alive_interval(KEEPALIVE_INTERVAL)
         .keep_alive_timeout(keepalive_timeout)
         .keep_alive_while_idle(true);
-    let client = RaftClient::new(endpoint.connect_with_connector(connector).await?);
-    Ok(client.max_decoding_message_size(MESSAGE_BYTES_MAX))
+    let host = endpoint.uri().host().unwrap_or_default();
+    identity.resolver.prefetch(host).await.map_err(LinkError::Dns)?;
+    let connected = endpoint.connect_with_connector(connector).await;
+    let channel = connected.map_err(|error| match identity.resolver.trouble(host) {
+        Some(dns) => LinkError::Outdated { dns, error },
+        None => LinkError::Connect(error),
+    })?;
+    Ok(RaftClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX))
 }
 
 /// Waits for the handshake, with a timeout.
@@ -322,6 +333,16 @@ mod tests {
         }
         assert!(!exit.is_due(false, &nobody), "that is enough");
         assert!(exit.is_due(true, &nobody), "it had come back");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn connect_without_an_answer_of_dns_names_dns() {
+        let mut identity = crate::hostile::identity_of("c", 1, &[1, 2], 0);
+        identity.resolver =
+            crate::Resolver::with_lookup(CONNECT_TIMEOUT, |_| std::future::pending());
+        let peer = NodeId::new(2).unwrap();
+        let error = connect_to(&identity, peer, "n2.test:1", KEEPALIVE_TIMEOUT).await.unwrap_err();
+        assert_eq!(error.to_string(), "DNS is slow to resolve n2.test");
     }
 
     #[test]

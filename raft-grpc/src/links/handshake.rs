@@ -12,6 +12,7 @@ use tokio::sync::watch;
 
 use crate::links::address_book::AddressBook;
 use crate::links::convert::{incarnation, incarnation_to_wire, node};
+use crate::links::resolver::Resolver;
 use crate::links::wire;
 use crate::random::random;
 use crate::security::{CertificateNames, Security};
@@ -30,6 +31,10 @@ const PROTOCOL_VERSION: u32 = 1;
 /// over, and that message may arrive after the removal is committed here.
 const FAREWELL: Duration = Duration::from_secs(1);
 
+/// How long an attempt to connect waits for the first address of a name. A later attempt gets the
+/// answer of a slower look-up.
+const LOOKUP_PATIENCE: std::time::Duration = std::time::Duration::from_secs(1);
+
 /// The identity of this node, and what it knows about the other nodes.
 #[derive(Debug)]
 pub(crate) struct Identity {
@@ -39,6 +44,7 @@ pub(crate) struct Identity {
     /// Distinguishes this process from another one that runs on a copy of the directory.
     life: u64,
     pub(crate) book: AddressBook,
+    pub(crate) resolver: Resolver,
     /// How this node and the others authenticate each other.
     pub(crate) security: Security,
     /// The processes that are connected.
@@ -85,6 +91,7 @@ impl Identity {
             incarnation,
             life: random(),
             book,
+            resolver: Resolver::new(LOOKUP_PATIENCE),
             security,
             visitors: Arc::default(),
             admission: Mutex::new(Admission::with_directory(id, DirectoryId::new(incarnation))),

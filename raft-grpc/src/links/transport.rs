@@ -20,6 +20,7 @@ use tokio_rustls::{TlsAcceptor, TlsConnector, TlsStream};
 use tonic::transport::Uri;
 use tower_service::Service;
 
+use crate::links::resolver::Resolver;
 use crate::security::{CertificateNames, Credentials, Security};
 
 /// The time limit for the TLS handshake of an accepted connection.
@@ -99,7 +100,7 @@ pub(crate) fn begins_as_tls(first: u8) -> bool {
 /// Opens connections to one node.
 #[derive(Clone)]
 pub(crate) struct Connector {
-    http: HttpConnector,
+    http: HttpConnector<Resolver>,
     tls: Option<TlsTo>,
 }
 
@@ -112,8 +113,13 @@ struct TlsTo {
 
 impl Connector {
     /// Creates a connector to `peer`. With TLS it connects to no other node.
-    pub(crate) fn new(security: &Security, peer: NodeId, connect_timeout: Duration) -> Self {
-        let mut http = HttpConnector::new();
+    pub(crate) fn new(
+        security: &Security,
+        resolver: Resolver,
+        peer: NodeId,
+        connect_timeout: Duration,
+    ) -> Self {
+        let mut http = HttpConnector::new_with_resolver(resolver);
         http.set_nodelay(true);
         http.set_connect_timeout(Some(connect_timeout));
         let tls = match security {
