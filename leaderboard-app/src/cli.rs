@@ -224,10 +224,11 @@ fn run(args: &[OsString], launcher: Option<PathBuf>) -> ExitCode {
     if let Some(done) = run_alone(&cli) {
         return done;
     }
-    match &cli.command {
-        Command::Node(node) => open_files::allow_for(node.args.connections_max),
-        Command::Balancer(args) => open_files::allow_for(args.connections_max),
-        Command::Backup(_) => open_files::allow_for(0), // It may open all files of a long log.
+    match &mut cli.command {
+        Command::Node(node) => open_files::fit(&mut node.args.connections_max, 1),
+        // A client that follows a stream needs a connection to a node too.
+        Command::Balancer(args) => open_files::fit(&mut args.connections_max, 2),
+        Command::Backup(_) => open_files::raise_limit(), // It may open all files of a long log.
         _ => {}
     }
     let runtime = match &cli.command {
@@ -260,7 +261,7 @@ fn run(args: &[OsString], launcher: Option<PathBuf>) -> ExitCode {
 fn run_alone(cli: &Cli) -> Option<ExitCode> {
     Some(match &cli.command {
         Command::Log(args) => {
-            open_files::allow_for(0); // All files of a long log are open at once.
+            open_files::raise_limit(); // All files of a long log are open at once.
             ExitCode::from(log_command::run(args))
         }
         Command::Certs(args) => print_or_fail(certs::run(args), cli),
@@ -346,6 +347,7 @@ impl From<NodeError> for Failure {
             NodeError::Usage(_) | NodeError::Start(StartError::Config(_)) => BAD_USAGE,
             NodeError::Start(error) if error.is_safety_refusal() => REFUSED_FOR_SAFETY,
             NodeError::Start(error) if error.is_disk_failure() => DISK_FAILURE,
+            NodeError::Fatal(Fatal::Disk(raft_wal::WalError::TooManyOpenFiles { .. })) => FAILED,
             NodeError::Fatal(Fatal::Disk(_) | Fatal::DiskHangs) => DISK_FAILURE,
             NodeError::Fatal(
                 Fatal::UnknownCommand { .. }

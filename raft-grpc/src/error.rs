@@ -245,6 +245,7 @@ impl StartError {
     pub fn is_disk_failure(&self) -> bool {
         match self {
             Self::Log(error) => error.is_disk_failure(),
+            Self::Snapshot(Fatal::Disk(WalError::TooManyOpenFiles { .. })) => false,
             Self::Snapshot(why) => matches!(why, Fatal::Disk(_)),
             Self::Config(_)
             | Self::Tls(_)

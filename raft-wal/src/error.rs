@@ -23,7 +23,7 @@ impl DiskError {
 
     /// The same error, but not one of a full disk, after which the log goes on.
     pub(crate) fn not_only_full(self) -> Self {
-        Self { source: io::Error::other(self.source), ..self }
+        if self.is_full() { Self { source: io::Error::other(self.source), ..self } } else { self }
     }
 
     /// The kind of the operating system's error.
@@ -50,6 +50,18 @@ pub enum WalError {
          {source}"
     )]
     Disk {
+        /// The operation that failed.
+        doing: &'static str,
+        /// The file in the directory.
+        file: String,
+        /// The error of the operating system.
+        source: io::Error,
+    },
+    /// The process or the system has no file descriptor left. The disk is sound, but the log does
+    /// not retry.
+    #[error("cannot {doing} {file}: {source}; {RAISE_LIMIT}")]
+    #[non_exhaustive]
+    TooManyOpenFiles {
         /// The operation that failed.
         doing: &'static str,
         /// The file in the directory.
@@ -94,6 +106,9 @@ pub enum WalError {
 impl From<DiskError> for WalError {
     fn from(error: DiskError) -> Self {
         let DiskError { doing, file, source } = error;
+        if lacks_descriptors(&source) {
+            return Self::TooManyOpenFiles { doing, file, source };
+        }
         Self::Disk { doing, file, source }
     }
 }
@@ -209,6 +224,7 @@ impl OpenError {
             | Self::Corrupt { .. }
             | Self::Shared { .. }
             | Self::UnsupportedVersion { .. } => OpenErrorKind::SafetyRefusal,
+            Self::Io { source, .. } if lacks_descriptors(source) => OpenErrorKind::Misconfigured,
             Self::Io { .. } => OpenErrorKind::DiskFailure,
             Self::BadConfig { .. } => OpenErrorKind::Misconfigured,
         }
@@ -279,6 +295,8 @@ pub(crate) fn unless_full(outcome: Result<(), WalError>) -> Result<(), WalError>
 fn what_to_do_about(error: &io::Error) -> &'static str {
     if is_full(error) {
         "make room: a start writes the last segment again, and needs room for one more"
+    } else if lacks_descriptors(error) {
+        RAISE_LIMIT
     } else {
         "check the disk and the permissions"
     }
@@ -288,10 +306,17 @@ pub(crate) fn is_full(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
 }
 
+/// `ENFILE` or `EMFILE`, which have these numbers on every Unix, and no [`io::ErrorKind`].
+fn lacks_descriptors(error: &io::Error) -> bool {
+    cfg!(unix) && matches!(error.raw_os_error(), Some(23 | 24))
+}
+
 pub(crate) fn is_missing(error: &io::Error) -> bool {
     use io::ErrorKind::{NotADirectory, NotFound, StaleNetworkFileHandle};
     matches!(error.kind(), NotFound | NotADirectory | StaleNetworkFileHandle)
 }
+
+const RAISE_LIMIT: &str = "raise the limit of open files (`ulimit -n`), and start again";
 
 const REJOIN: &str = "do not edit or delete files here, and keep a copy of the directory; if a file \
                       was moved or renamed, put it back; else leave this node stopped, the others \
@@ -317,7 +342,10 @@ impl From<DiskError> for OpenError {
 impl From<WalError> for OpenError {
     fn from(error: WalError) -> Self {
         match error {
-            WalError::Disk { doing, file, source } => Self::Io { doing, file, source },
+            WalError::Disk { doing, file, source }
+            | WalError::TooManyOpenFiles { doing, file, source } => {
+                Self::Io { doing, file, source }
+            }
             other => Self::Io {
                 doing: "write",
                 file: "the log".to_owned(),
@@ -340,5 +368,17 @@ mod tests {
         assert!(full.contains("make room") && !full.contains("permissions"), "{full}");
         let denied = told(io::ErrorKind::PermissionDenied);
         assert!(denied.contains("permissions") && !denied.contains("make room"), "{denied}");
+    }
+
+    #[cfg(unix)]
+    #[test]
+    fn error_for_lack_of_descriptors_is_no_disk_failure() {
+        for code in [23, 24] {
+            let source = || io::Error::from_raw_os_error(code);
+            let error = WalError::from(DiskError::of("create", "f")(source()).not_only_full());
+            assert!(error.to_string().ends_with(RAISE_LIMIT), "{error}");
+            let error = OpenError::Io { doing: "open", file: "f".to_owned(), source: source() };
+            assert!(!error.is_disk_failure() && error.to_string().ends_with(RAISE_LIMIT));
+        }
     }
 }

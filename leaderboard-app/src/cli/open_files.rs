@@ -10,7 +10,7 @@ const MACOS_MAX: u64 = 10_240;
 
 /// Raises the limit as far as the system allows. The usual limit, 1,024, is for programs that still
 /// use `select`; with it, many clients would keep a balancer from reaching its nodes.
-pub(super) fn allow_for(connections_max: u32) {
+pub(super) fn raise_limit() {
     let Rlimit { maximum, .. } = getrlimit(Resource::Nofile);
     // Some systems have no maximum, but refuse to remove the limit. Then the old one stays.
     let current = if cfg!(target_os = "macos") {
@@ -19,14 +19,40 @@ pub(super) fn allow_for(connections_max: u32) {
         maximum
     };
     let _ = setrlimit(Resource::Nofile, Rlimit { current, maximum });
+}
+
+/// Raises the limit, and lowers `connections_max` if it is still too low for that many clients with
+/// `per_client` descriptors each.
+pub(super) fn fit(connections_max: &mut u32, per_client: u64) {
+    raise_limit();
     let allowed = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
-    let wanted = u64::from(connections_max) + OTHERS;
-    if allowed < wanted {
+    let fitting = clients_within(allowed, per_client);
+    if fitting < *connections_max {
+        let wanted = u64::from(*connections_max) * per_client + OTHERS;
         tracing::warn!(
             allowed,
             wanted,
-            "the limit of open files is too low for --connections-max clients: raise `ulimit \
-             -n`, or lower --connections-max"
+            "the limit of open files is too low for {connections_max} clients: lowering \
+             --connections-max to {fitting}; raise `ulimit -n` for more"
         );
+        *connections_max = fitting;
+    }
+}
+
+/// Under a very low limit, clients get half of it.
+fn clients_within(allowed: u64, per_client: u64) -> u32 {
+    let for_clients = allowed.saturating_sub(OTHERS).max(allowed / 2);
+    u32::try_from(for_clients / per_client).unwrap_or(u32::MAX).max(1)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn clients_under_any_limit_leave_a_reserve() {
+        let limits = [(1024, 1), (1024, 2), (256, 1), (0, 2), (u64::MAX, 2)];
+        let clients = limits.map(|(allowed, per_client)| clients_within(allowed, per_client));
+        assert_eq!(clients, [768, 384, 128, 1, u32::MAX]);
     }
 }
