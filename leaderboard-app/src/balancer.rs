@@ -5,7 +5,7 @@
 //! has none before the first send, so that its own retries cannot count a score twice. Every node
 //! serves every request (followers forward to the leader), so the balancer needs no knowledge of
 //! Raft: it reads `outcome` and `retry` in a node's refusal. It sends writes to the leader, which
-//! every answer names, only to save a hop.
+//! every answer names, to save a hop, and sends a slow request again when the leader changes.
 //!
 //! The life of a request, in the order of the files:
 //!
@@ -16,8 +16,8 @@
 //!    no other node shows it an older one.
 //! 4. `forward` tries nodes until one gives an answer or the deadline passes, over the connection
 //!    that requests share (`trunk_slot`, `crate::edge::trunk`) or over a separate one (`client`);
-//!    `tried` interprets their answers; `budget` limits retries; `reply` streams the answer to the
-//!    client.
+//!    `tried` interprets their answers; `failover` ends tries that wait for a replaced leader;
+//!    `budget` limits retries; `reply` streams the answer to the client.
 //! 5. `nodes`, `node` and `health` track which nodes answer, from requests and from probes; `ejection`
 //!    holds the result for one node; `rotation` picks the next node; `cluster` keeps nodes of other
 //!    clusters out; `members` notices nodes that
@@ -34,6 +34,7 @@ mod cluster;
 mod config;
 mod counters;
 mod ejection;
+mod failover;
 mod forward;
 mod health;
 #[cfg(any(test, fuzzing))]

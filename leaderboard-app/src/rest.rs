@@ -204,6 +204,9 @@ impl Rest {
         let (key, scope) = (request.headers().get(AUTHORIZATION).cloned(), route.scope(method));
         // Before the API key, which another cluster would not know.
         let admitted = self.check_cluster(&request, route).and_then(|()| {
+            if route.is_probe(method) {
+                return Ok(());
+            }
             self.guard.admit(peer, request.headers(), scope).map_err(Problem::denied)
         });
         let admitted = admitted.and_then(|()| self.check_origin(&request, scope));

@@ -198,6 +198,12 @@ impl Path {
         if method.is_safe() { most.min(Some(Read)) } else { most }
     }
 
+    /// Whether this is a health check, which no rate limit counts: a refusal would make a healthy
+    /// node look dead.
+    pub(crate) fn is_probe(&self, method: &Method) -> bool {
+        method.is_safe() && [LIVEZ.pattern, READYZ.pattern].contains(&self.pattern)
+    }
+
     /// The kind of a request with this method. Nodes may be newer than the balancer, so an unknown
     /// method may be an operator's request.
     pub(crate) fn kind(&self, method: &Method) -> Kind {

@@ -12,6 +12,7 @@ use http_body_util::Full;
 use hyper::body::Incoming;
 use hyper_util::client::legacy::{self, Client};
 use hyper_util::rt::{TokioExecutor, TokioTimer};
+use raft_grpc::Resolver;
 
 use crate::edge::address::NodeAddress;
 use crate::edge::connector::Connector;
@@ -28,10 +29,12 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 #[derive(Clone, Debug)]
 pub(super) struct NodeClient {
     http: Client<Connector, Full<Bytes>>,
+    resolver: Resolver,
 }
 
 impl NodeClient {
     pub(super) fn new(connector: Connector) -> Self {
+        let resolver = connector.resolver().clone();
         let http = Client::builder(TokioExecutor::new())
             .pool_timer(TokioTimer::new())
             .pool_idle_timeout(IDLE_TIMEOUT)
@@ -39,7 +42,11 @@ impl NodeClient {
             // Repeats only requests of which no byte was sent, on a connection found closed.
             .retry_canceled_requests(true)
             .build(connector);
-        Self { http }
+        Self { http, resolver }
+    }
+
+    pub(super) fn resolver(&self) -> &Resolver {
+        &self.resolver
     }
 
     /// Sends a request to a node; resolves when the head of the answer is there.

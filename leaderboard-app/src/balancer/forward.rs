@@ -8,6 +8,7 @@
 //! | no connection to the node            | it has not seen it   | next node                    | no      |
 //! | 421: not a node of this cluster      | it has not acted     | next node                    | no      |
 //! | connection broke, or no answer       | it may have acted    | next node, under the same key| yes     |
+//! | no answer, and the leader changed    | it may have acted    | new leader, under that key   | no      |
 //! | 503 or 504 with `retry: safe`        | it has not acted     | next node                    | yes (*) |
 //! | 503 or 504, `retry: same_key_only`   | it may have acted    | next node, under the same key| yes     |
 //! | any other answer                     | that is the answer   | it is handed on              |         |
@@ -20,8 +21,12 @@
 //! An operator's request has no idempotency key: once a node may have acted on it, it is not
 //! retried.
 //!
+//! A request may be the reason why a node stalls. So it leaves only as many stalled nodes as may
+//! fail in a cluster of this size, and then waits where it is. An upload leaves none.
+//!
 //! When all nodes of a round have refused, there is a pause: an election is likely under way.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -37,6 +42,7 @@ use super::budget::RetryBudgets;
 use super::client::{NodeClient, describe};
 use super::cluster::{Claim, FOREIGN, NO_CLUSTER, UNCONFIRMED};
 use super::config::{BalancerConfig, WritesTo};
+use super::failover::{Failover, SLOW};
 use super::node::{Late, Node};
 use super::nodes::Nodes;
 use super::problem::{Code, Outcome, Problem};
@@ -61,6 +67,8 @@ const RETRY_MIN: Duration = Duration::from_millis(10);
 /// A request with a longer body uses a separate connection, so that it does not hold up others.
 const SHARED_BODY_BYTES_MAX: usize = 16 << 10;
 
+const SILENT: &str = "the node fell silent";
+
 /// Retries since the start, by cause.
 #[derive(Debug, Default)]
 pub(super) struct Retries {
@@ -78,6 +86,7 @@ pub(super) struct Forwarder {
     writes: WritesTo,
     retries: Retries,
     budgets: RetryBudgets,
+    failover: Failover,
 }
 
 impl Forwarder {
@@ -90,7 +99,13 @@ impl Forwarder {
             writes: config.writes,
             retries: Retries::default(),
             budgets: RetryBudgets::new(config.retry_budget_percent, Instant::now()),
+            failover: Failover::default(),
         }
+    }
+
+    /// Looks for a new leader whenever a request is slow. Runs for ever.
+    pub(super) async fn watch_leader(&self, probe_timeout: Duration) {
+        self.failover.poll(&self.nodes, &self.client, probe_timeout).await;
     }
 
     pub(super) fn nodes(&self) -> &Nodes {
@@ -158,14 +173,18 @@ impl Forwarder {
                 has_cluster = cluster.is_some() && !tries.is_unconfirmed;
                 request.aim_at(cluster);
             }
-            // A request that cannot be sent again gets all the remaining time, and so does a whole
-            // file: another node would have to begin again.
-            let has_all = no_key_helps || request.brings_file();
+            tries.stays = request.brings_file()
+                || tries.stalled > 0 && tries.stalled >= self.nodes.minority();
+            // A request that is not sent again gets all the remaining time.
+            let has_all = no_key_helps || tries.stays;
             let limit = if has_all { left } else { left.min(self.try_timeout) };
-            let tried = self.try_node(&node, request, limit, &mut tries.late).await;
+            let tried = self.try_node(&node, request, limit, &mut tries).await;
             if matches!(&tried, Tried::Answered(answer) if !answer.status().is_server_error()) {
                 // This node could answer in time, so the late ones have a problem.
                 tries.late.drain(..).for_each(|late| late.was_slower_than(&node));
+            }
+            if let Tried::Overtaken(successor) = &tried {
+                round = self.nodes.round_from(Some(Arc::clone(&successor.leader)));
             }
             if let Some(answer) = self.learn(tried, &mut tries, request) {
                 return answer;
@@ -219,8 +238,15 @@ impl Forwarder {
                 &self.retries.unreachable
             }
             Tried::Broken(error) => {
-                tries.may_be_applied |= request.is_write();
-                tries.last_error = Some(error);
+                tries.lost(request, error, false);
+                &self.retries.broken
+            }
+            Tried::Stalled => {
+                tries.lost(request, SILENT.to_owned(), true);
+                &self.retries.broken
+            }
+            Tried::Overtaken(successor) => {
+                tries.lost(request, "the leader changed".to_owned(), successor.leaves_stalled);
                 &self.retries.broken
             }
         };
@@ -233,7 +259,7 @@ impl Forwarder {
         node: &Arc<Node>,
         request: &ClientRequest,
         limit: Duration,
-        late: &mut Vec<Late>,
+        tries: &mut Tries,
     ) -> Tried {
         // It would refuse the request, but should not see the client's API key either.
         if self.nodes.is_foreign(node) {
@@ -241,29 +267,43 @@ impl Forwarder {
         }
         let attempt = node.start_try();
         let waiting = node.wait();
+        let (led_by, stays) = (self.nodes.last_leader(), tries.stays);
+        let sending = async {
+            let mut sending = pin!(self.send(node, request, limit));
+            match timeout(limit.min(SLOW), &mut sending).await {
+                Ok(tried) => Ok(tried),
+                Err(_) => {
+                    let slow = self.unless_overtaken(sending, node, request, led_by, stays);
+                    // Boxed, so that the future of a quick request stays small.
+                    Box::pin(timeout(limit.saturating_sub(SLOW), slow)).await
+                }
+            }
+        };
         let tried = tokio::select! {
             biased;
-            tried = timeout(limit, self.send(node, request, limit)) => tried,
+            tried = sending => tried,
             // A process that hangs still accepts connections. Only its silence reveals it, and a
             // probe notices that sooner than this request would.
-            () = node.falls_silent() => Ok(Tried::Broken("the node fell silent".to_owned())),
+            () = node.falls_silent(), if !stays => Ok(Tried::Stalled),
         };
         drop(waiting);
         // If the client has set a shorter time limit, a timeout says nothing about the node.
         let had_its_time = limit >= self.try_timeout;
+        let failed = |error: &str| {
+            attempt.failed(error);
+            self.nodes.hear_claim(node, Claim::Nothing);
+        };
         let Ok(tried) = tried else {
             let error = format!("no answer within {limit:?}");
             if had_its_time {
-                attempt.failed(&error);
-                self.nodes.hear_claim(node, Claim::Nothing);
+                failed(&error);
             }
             return Tried::Broken(error);
         };
         match &tried {
-            Tried::Unreachable(error) | Tried::Broken(error) => {
-                attempt.failed(error);
-                self.nodes.hear_claim(node, Claim::Nothing);
-            }
+            Tried::Unreachable(error) | Tried::Broken(error) => failed(error),
+            Tried::Stalled => failed(SILENT),
+            Tried::Overtaken(successor) => self.nodes.hear_successor(&successor.leader, led_by),
             Tried::Misdirected(claim) => {
                 self.nodes.hear_claim(node, claim.clone());
                 if self.nodes.is_foreign(node) {
@@ -271,7 +311,9 @@ impl Forwarder {
                 }
             }
             Tried::Answered(_) | Tried::Refused(_) => match tried.trouble() {
-                Some(StatusCode::GATEWAY_TIMEOUT) if had_its_time => late.push(attempt.late()),
+                Some(StatusCode::GATEWAY_TIMEOUT) if had_its_time => {
+                    tries.late.push(attempt.late())
+                }
                 Some(StatusCode::GATEWAY_TIMEOUT) | None => attempt.answered(),
                 Some(status) => {
                     attempt.troubled(&format!("answered again and again with {status}"));
@@ -284,6 +326,23 @@ impl Forwarder {
                 Tried::Answered(answer.map(|body| body.of(attempt)))
             }
             tried => tried,
+        }
+    }
+
+    /// Waits for a slow try, unless the request should go to the successor of the leader `led_by`.
+    async fn unless_overtaken(
+        &self,
+        sending: impl Future<Output = Tried>,
+        node: &Arc<Node>,
+        request: &ClientRequest,
+        led_by: u64,
+        stays: bool,
+    ) -> Tried {
+        let may_move = request.may_be_sent_twice() && !request.brings_file();
+        tokio::select! {
+            biased;
+            tried = sending => tried,
+            next = self.failover.successor(node, led_by, !stays), if may_move => Tried::Overtaken(next),
         }
     }
 
@@ -341,6 +400,10 @@ struct Tries {
     late: Vec<Late>,
     /// A node may have acted on this write.
     may_be_applied: bool,
+    /// How many nodes have stalled while they had this request.
+    stalled: usize,
+    /// The request stays with its node even if that stalls.
+    stays: bool,
     deadline_passed: bool,
     /// The next try counts against the retry budget.
     next_counts: bool,
@@ -354,6 +417,13 @@ struct Tries {
 }
 
 impl Tries {
+    /// Records a try that was sent and got no answer.
+    fn lost(&mut self, request: &ClientRequest, error: String, has_stalled: bool) {
+        self.may_be_applied |= request.is_write();
+        self.stalled += usize::from(has_stalled);
+        self.last_error = Some(error);
+    }
+
     /// Ends a round.
     fn another_round_may_help(&mut self) -> bool {
         self.rounds += 1;

@@ -3,15 +3,17 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use http::StatusCode;
+use http::{Response, StatusCode};
+use hyper::body::Incoming;
 use tokio::time::{sleep, timeout};
 use tracing::warn;
 
 use super::client::{NodeClient, describe};
 use super::cluster::{Claim, FOREIGN};
 use super::config::BalancerConfig;
-use super::node::Node;
+use super::node::{Node, number};
 use super::nodes::Nodes;
+use crate::edge::headers::RAFT_LEADER;
 
 /// Probes check whether the node can serve its own state. Linearizable reads are the wrong test: a
 /// node without a leader is not down, and refuses requests in a way that the balancer understands.
@@ -93,24 +95,44 @@ enum Probed {
     Foreign,
 }
 
+/// Sends a probe. The time limit begins when the node's address is known.
+pub(super) async fn ask(
+    node: &Node,
+    client: &NodeClient,
+    limit: Duration,
+) -> Result<Response<Incoming>, String> {
+    let host = node.address().authority().host();
+    client.resolver().prefetch(host).await.map_err(|error| error.to_string())?;
+    let error = match timeout(limit, client.get(node.address(), PROBE_TARGET, None, None)).await {
+        Ok(Ok(answer)) => return Ok(answer),
+        Ok(Err(error)) => describe(&error),
+        Err(_) => format!("no answer to a probe within {limit:?}"),
+    };
+    Err(match client.resolver().trouble(host) {
+        Some(dns) => format!("{dns}, and at its last known address: {error}"),
+        None => error,
+    })
+}
+
 async fn probe_once(node: &Node, nodes: &Nodes, client: &NodeClient, limit: Duration) -> Probed {
-    let answer = timeout(limit, client.get(node.address(), PROBE_TARGET, None, None)).await;
-    let claim =
-        if let Ok(Ok(answer)) = &answer { Claim::of(answer.headers()) } else { Claim::Nothing };
+    let answer = ask(node, client, limit).await;
+    let claim = answer.as_ref().map_or(Claim::Nothing, |answer| Claim::of(answer.headers()));
     nodes.hear_claim(node, claim);
     match answer {
         _ if nodes.is_foreign(node) => Probed::Foreign,
-        Err(_) => Probed::Silent(format!("no answer to a probe within {limit:?}")),
-        Ok(Err(error)) => Probed::Silent(describe(&error)),
-        Ok(Ok(response)) if response.status() == StatusCode::OK => {
+        Err(error) => Probed::Silent(error),
+        Ok(response) if response.status() == StatusCode::OK => {
             node.hear_probed(response.headers());
+            if let Some(leader) = number(response.headers(), &RAFT_LEADER) {
+                nodes.hear_leader(leader);
+            }
             Probed::Ready
         }
-        Ok(Ok(response)) if response.status() == StatusCode::BAD_REQUEST => Probed::NotReady(
+        Ok(response) if response.status() == StatusCode::BAD_REQUEST => Probed::NotReady(
             "it refuses the probe as malformed; if it uses TLS, name it as https://HOST:PORT"
                 .to_owned(),
         ),
-        Ok(Ok(response)) => {
+        Ok(response) => {
             Probed::NotReady(format!("a probe was answered with {}", response.status()))
         }
     }

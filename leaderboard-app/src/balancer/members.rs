@@ -8,13 +8,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::sync::Arc;
-use std::time::Duration;
 
+use raft_grpc::Resolver;
 use serde::Deserialize;
 use serde_json::Value;
-use tokio::net::lookup_host;
 use tokio::task::JoinSet;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 use tracing::{info, warn};
 
 use super::client::NodeClient;
@@ -214,8 +213,12 @@ impl Members {
         if all_speak_tls && !address.speaks_tls() {
             return Err("it does not use TLS, and the nodes in --nodes do".to_owned());
         }
-        let http = resolve(address.authority().as_str(), self.config.probe_timeout).await?;
-        let raft = resolve(&place.raft, self.config.probe_timeout).await?;
+        let resolver = self.connector.resolver();
+        let (http, raft) = tokio::join!(
+            resolve(resolver, address.authority().as_str()),
+            resolve(resolver, &place.raft)
+        );
+        let (http, raft) = (http?, raft?);
         if !http.iter().any(|ip| raft.contains(ip)) {
             return Err(format!(
                 "its HTTP address is not on the machine of its Raft address {}: correct its \
@@ -323,11 +326,10 @@ impl MemberReports {
     }
 }
 
-async fn resolve(address: &str, limit: Duration) -> Result<Vec<IpAddr>, String> {
-    let found = timeout(limit, lookup_host(address)).await;
-    let found = found.map_err(|_| format!("no answer to the question where {address} is"))?;
-    let found = found.map_err(|error| format!("cannot resolve {address}: {error}"))?;
-    Ok(found.map(|address| address.ip().to_canonical()).collect())
+async fn resolve(resolver: &Resolver, address: &str) -> Result<Vec<IpAddr>, String> {
+    let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
+    let found = resolver.resolve(host).await.map_err(|error| error.to_string())?;
+    Ok(found.iter().map(|address| address.ip().to_canonical()).collect())
 }
 
 fn is_loopback(address: &NodeAddress) -> bool {

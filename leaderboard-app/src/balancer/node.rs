@@ -205,6 +205,11 @@ impl Node {
         self.has_no_leader.store(has_no_leader, Ordering::Relaxed);
     }
 
+    /// Records that the node has lost its leadership, which it may not know yet.
+    pub(super) fn mark_deposed(&self) {
+        self.has_no_leader.store(true, Ordering::Relaxed);
+    }
+
     /// Records that the node sent no answer at all to a probe.
     pub(super) fn mark_silent(&self, error: &str) {
         self.mark_down(error);

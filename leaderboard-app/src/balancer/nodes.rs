@@ -25,6 +25,8 @@ pub(super) struct Nodes {
     turn: AtomicUsize,
     /// The number of the leader, as the nodes report it; 0 while none is known.
     leader: AtomicU64,
+    /// The last such number other than 0.
+    last_leader: AtomicU64,
     /// The cluster that the balancer serves, once it is known.
     cluster: RwLock<Option<Choice>>,
     /// Slow start: how long a node's share of the requests grows after its return.
@@ -43,6 +45,7 @@ impl Nodes {
             all: RwLock::new(all),
             turn: AtomicUsize::new(0),
             leader: AtomicU64::new(0),
+            last_leader: AtomicU64::new(0),
             cluster: RwLock::default(),
             slow_start,
         }
@@ -54,6 +57,11 @@ impl Nodes {
         Arc::clone(&self.all.read().unwrap_or_else(PoisonError::into_inner))
     }
 
+    /// How many nodes may fail while a majority is left.
+    pub(super) fn minority(&self) -> usize {
+        self.all().len().saturating_sub(1) / 2
+    }
+
     /// Uses these nodes from now on.
     pub(super) fn replace(&self, all: Vec<Arc<Node>>) {
         *self.all.write().unwrap_or_else(PoisonError::into_inner) = all.into();
@@ -62,8 +70,27 @@ impl Nodes {
     /// Records the node's number and the leader from the headers of its answer.
     pub(super) fn hear(&self, node: &Node, headers: &HeaderMap) {
         node.hear_id(headers);
-        // 0 if the node knows no leader.
-        self.leader.store(number(headers, &RAFT_LEADER).unwrap_or(0), Ordering::Relaxed);
+        self.hear_leader(number(headers, &RAFT_LEADER).unwrap_or(0));
+    }
+
+    /// Records the leader that a node names; 0 if it knows none.
+    pub(super) fn hear_leader(&self, leader: u64) {
+        self.leader.store(leader, Ordering::Relaxed);
+        if leader != 0 {
+            self.last_leader.store(leader, Ordering::Relaxed);
+        }
+    }
+
+    /// The number of the last leader that a node has named; 0 if none has.
+    pub(super) fn last_leader(&self) -> u64 {
+        self.last_leader.load(Ordering::Relaxed)
+    }
+
+    /// Records that `leader` has replaced the node with the number `former`.
+    pub(super) fn hear_successor(&self, leader: &Node, former: u64) {
+        self.hear_leader(leader.id().unwrap_or(0));
+        let is_deposed = |node: &&Arc<Node>| node.id() == Some(former) && node.id() != leader.id();
+        self.all().iter().filter(is_deposed).for_each(|node| node.mark_deposed());
     }
 
     /// The cluster that the balancer serves, if it is known.

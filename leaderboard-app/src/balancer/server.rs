@@ -8,6 +8,7 @@ use std::sync::atomic::Ordering;
 use http::header::{AUTHORIZATION, CONTENT_TYPE};
 use http::{HeaderValue, Request, Response};
 use hyper::body::Incoming;
+use raft_grpc::Resolver;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -63,7 +64,9 @@ pub(super) async fn serve(
     if let Some(authorities) = &authorities {
         followers.spawn(authorities.clone().follow());
     }
-    let connector = Connector::new(config.connect_timeout, authorities);
+    // A request goes on to the next node while the first look-up of a name is slow.
+    let resolver = Resolver::new(config.connect_timeout);
+    let connector = Connector::with_resolver(resolver, config.connect_timeout, authorities);
     let nodes = Arc::new(Nodes::new(&config.nodes, &connector, config.slow_start));
     let client = NodeClient::new(connector.clone());
     let members = Members {
@@ -91,6 +94,9 @@ pub(super) async fn serve(
         stopping: stop.subscribe(),
         config,
     });
+    let polling = Arc::clone(&shared);
+    followers
+        .spawn(async move { polling.forwarder.watch_leader(polling.config.probe_timeout).await });
     let client = move |client| ClientHandler::new(&shared, client);
     server::serve(listener, guard, limits, client, stop, shutdown).await;
 }
@@ -161,11 +167,15 @@ async fn answer(
     }
     let own = BalancerPath::find(path);
     // Nodes check access too, but those that listen only on this machine may have no keys.
-    let scope = match own {
-        Some(own) => Some(own.scope(request.method())),
-        None => routes::find(path).scope(request.method()),
+    let (scope, is_probe) = match own {
+        Some(own) => (Some(own.scope(request.method())), false),
+        None => {
+            let route = routes::find(path);
+            (route.scope(request.method()), route.is_probe(request.method()))
+        }
     };
-    if let Err(denied) = shared.guard.admit(origin.peer.ip(), request.headers(), scope) {
+    if !is_probe && let Err(denied) = shared.guard.admit(origin.peer.ip(), request.headers(), scope)
+    {
         return problem::denied(denied).map(ReplyBody::from);
     }
     // Rare futures are boxed, because each request would have to move their bytes.

@@ -10,6 +10,7 @@ use hyper::body::Body;
 use serde::Deserialize;
 
 use super::cluster::Claim;
+use super::failover::Successor;
 use super::problem::{Outcome, Retry};
 use super::reply::ReplyBody;
 use super::request::{ClientRequest, remove_hop_by_hop};
@@ -34,6 +35,10 @@ pub(super) enum Tried {
     Unreachable(String),
     /// After the request was sent, without an answer.
     Broken(String),
+    /// Like `Broken`, but the node answers no probes either. The request may be the cause.
+    Stalled,
+    /// Without an answer, because the leader has changed.
+    Overtaken(Successor),
 }
 
 /// A node's refusal, which becomes the answer if no other node gives a better one.
@@ -58,7 +63,9 @@ impl Tried {
     pub(super) fn may_have_cost_work(&self) -> bool {
         match self {
             Self::Answered(_) | Self::Misdirected(_) | Self::Unreachable(_) => false,
-            Self::Broken(_) => true,
+            // This happens once for each election, and a failover must not fail for the budget.
+            Self::Overtaken(_) => false,
+            Self::Broken(_) | Self::Stalled => true,
             Self::Refused(refused) => {
                 let at_the_door = refused.response.status() == StatusCode::SERVICE_UNAVAILABLE
                     && refused.outcome == Outcome::NotApplied;
@@ -73,7 +80,7 @@ impl Tried {
         let response = match self {
             Self::Answered(response) => response,
             Self::Refused(refused) => &refused.response,
-            Self::Misdirected(_) | Self::Unreachable(_) | Self::Broken(_) => return None,
+            _ => return None,
         };
         let status = response.status();
         let is_trouble = match status {

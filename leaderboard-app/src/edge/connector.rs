@@ -14,6 +14,7 @@ use http::uri::{PathAndQuery, Scheme};
 use hyper_rustls::{DefaultServerNameResolver, MaybeHttpsStream, ResolveServerName as _};
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioIo;
+use raft_grpc::Resolver;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
@@ -31,7 +32,8 @@ const KEEPALIVE: Duration = Duration::from_secs(10);
 /// Opens connections. `HttpsConnector` of hyper-rustls has no time limit for the TLS handshake.
 #[derive(Clone, Debug)]
 pub(crate) struct Connector {
-    tcp: HttpConnector,
+    tcp: HttpConnector<Resolver>,
+    resolver: Resolver,
     /// How long the other side may take to accept, and then for its part of the TLS handshake.
     patience: Duration,
     authorities: Option<Authorities>,
@@ -41,9 +43,17 @@ pub(crate) struct Connector {
 pub(crate) type Wire = MaybeHttpsStream<TokioIo<TcpStream>>;
 
 impl Connector {
-    /// Without authorities there is no TLS.
+    /// Without authorities there is no TLS. Waits for DNS as long as that takes.
     pub(crate) fn new(patience: Duration, authorities: Option<Authorities>) -> Self {
-        let mut tcp = HttpConnector::new();
+        Self::with_resolver(Resolver::new(Duration::MAX), patience, authorities)
+    }
+
+    pub(crate) fn with_resolver(
+        resolver: Resolver,
+        patience: Duration,
+        authorities: Option<Authorities>,
+    ) -> Self {
+        let mut tcp = HttpConnector::new_with_resolver(resolver.clone());
         tcp.set_connect_timeout(Some(patience));
         tcp.set_nodelay(true);
         tcp.enforce_http(false);
@@ -52,7 +62,11 @@ impl Connector {
         tcp.set_keepalive_interval(Some(KEEPALIVE));
         #[cfg(target_os = "linux")]
         tcp.set_tcp_user_timeout(Some(VANISHED_TIMEOUT));
-        Self { tcp, patience, authorities }
+        Self { tcp, resolver, patience, authorities }
+    }
+
+    pub(crate) fn resolver(&self) -> &Resolver {
+        &self.resolver
     }
 
     /// Connects to this address.

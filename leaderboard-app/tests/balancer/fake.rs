@@ -154,6 +154,8 @@ struct Desk {
 pub(crate) enum Probes {
     /// Ready, as node 1 of the cluster with this id.
     MemberOf(&'static str),
+    /// Ready, as the node with the first number, whose leader has the second; 0 for none.
+    Names(u64, u64),
     Ready,
     NotReady,
     Silent,
@@ -263,6 +265,14 @@ async fn handle(
                 let mut ready = empty(StatusCode::OK);
                 ready.headers_mut().insert("raft-node", 1.into());
                 ready.headers_mut().insert("raft-cluster", cluster.parse().expect("it is text"));
+                ready
+            }
+            Probes::Names(node, leader) => {
+                let mut ready = empty(StatusCode::OK);
+                ready.headers_mut().insert("raft-node", node.into());
+                if leader != 0 {
+                    ready.headers_mut().insert("raft-leader", leader.into());
+                }
                 ready
             }
             Probes::Ready => empty(StatusCode::OK),

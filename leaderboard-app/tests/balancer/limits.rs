@@ -297,6 +297,9 @@ async fn a_client_that_asks_too_often_is_told_when_to_come_back() {
         assert!((1..=20).contains(&wait), "{wait}");
     }
     assert_eq!(node.seen().len(), 3);
+    for probe in ["/livez", "/readyz"] {
+        assert_eq!(front.get(probe).await.status, 200, "{probe}");
+    }
 }
 
 #[tokio::test]

@@ -8,6 +8,7 @@ mod boards;
 mod budget;
 mod clusters;
 mod ejection;
+mod failover;
 mod fake;
 mod forwarding;
 mod front;

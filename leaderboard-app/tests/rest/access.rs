@@ -193,7 +193,7 @@ async fn a_client_that_asks_too_often_waits_also_on_a_trunk() {
     .await;
     let (mut trunk, status) = open_trunk(&server, "").await;
     assert_eq!(status, "101");
-    let request = "GET /livez HTTP/1.1\r\nhost: a\r\nx-forwarded-for: 10.1.1.1\r\n\r\n";
+    let request = "GET /v1/boards HTTP/1.1\r\nhost: a\r\nx-forwarded-for: 10.1.1.1\r\n\r\n";
     let asking = async {
         let mut number = 1;
         while ask_on(&mut trunk, number, request).await != "429" {
@@ -202,16 +202,19 @@ async fn a_client_that_asks_too_often_waits_also_on_a_trunk() {
         }
     };
     tokio::time::timeout(PATIENCE, asking).await.unwrap();
-    let mut answer = ask(&server, "GET", "/livez", "").await;
+    let mut answer = ask(&server, "GET", "/v1/boards", "").await;
     for _ in 0..20 {
         if answer.status != 200 {
             break;
         }
         // On a slow machine a request has become free meanwhile.
-        answer = ask(&server, "GET", "/livez", "").await;
+        answer = ask(&server, "GET", "/v1/boards", "").await;
     }
     assert_eq!((answer.status.as_u16(), &*code(&answer)), (429, "too_many_requests"));
     assert!(answer.header("retry-after").is_some());
+    for probe in ["/livez", "/readyz?level=stale"].repeat(5) {
+        assert_eq!(ask(&server, "GET", probe, "").await.status, 200, "{probe}");
+    }
     server.stop().await;
 }
 
