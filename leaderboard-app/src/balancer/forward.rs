@@ -35,6 +35,7 @@ use bytes::Bytes;
 use http::header::AUTHORIZATION;
 use http::{HeaderValue, Request, Response, StatusCode};
 use http_body_util::Full;
+use tokio::time::error::Elapsed;
 use tokio::time::{sleep, timeout};
 use tracing::debug;
 
@@ -267,25 +268,8 @@ impl Forwarder {
         }
         let attempt = node.start_try();
         let waiting = node.wait();
-        let (led_by, stays) = (self.nodes.last_leader(), tries.stays);
-        let sending = async {
-            let mut sending = pin!(self.send(node, request, limit));
-            match timeout(limit.min(SLOW), &mut sending).await {
-                Ok(tried) => Ok(tried),
-                Err(_) => {
-                    let slow = self.unless_overtaken(sending, node, request, led_by, stays);
-                    // Boxed, so that the future of a quick request stays small.
-                    Box::pin(timeout(limit.saturating_sub(SLOW), slow)).await
-                }
-            }
-        };
-        let tried = tokio::select! {
-            biased;
-            tried = sending => tried,
-            // A process that hangs still accepts connections. Only its silence reveals it, and a
-            // probe notices that sooner than this request would.
-            () = node.falls_silent(), if !stays => Ok(Tried::Stalled),
-        };
+        let led_by = self.nodes.last_leader();
+        let tried = self.send_and_wait(node, request, limit, led_by, tries.stays).await;
         drop(waiting);
         // If the client has set a shorter time limit, a timeout says nothing about the node.
         let had_its_time = limit >= self.try_timeout;
@@ -329,20 +313,39 @@ impl Forwarder {
         }
     }
 
-    /// Waits for a slow try, unless the request should go to the successor of the leader `led_by`.
-    async fn unless_overtaken(
+    /// Waits for the answer until `limit`, until the node stalls (unless the request `stays`), or
+    /// until the request should go to the successor of the leader `led_by`.
+    async fn send_and_wait(
         &self,
-        sending: impl Future<Output = Tried>,
         node: &Arc<Node>,
         request: &ClientRequest,
+        limit: Duration,
         led_by: u64,
         stays: bool,
-    ) -> Tried {
-        let may_move = request.may_be_sent_twice() && !request.brings_file();
+    ) -> Result<Tried, Elapsed> {
+        let answer = async {
+            let mut sending = pin!(self.send(node, request, limit));
+            if let Ok(tried) = timeout(limit.min(SLOW), &mut sending).await {
+                return Ok(tried);
+            }
+            let may_move = request.may_be_sent_twice() && !request.brings_file();
+            let slow = async {
+                let successor = self.failover.successor(node, led_by, !stays);
+                tokio::select! {
+                    biased;
+                    tried = sending => tried,
+                    successor = successor, if may_move => Tried::Overtaken(successor),
+                }
+            };
+            // Boxed, so that the future of a quick request stays small.
+            Box::pin(timeout(limit.saturating_sub(SLOW), slow)).await
+        };
         tokio::select! {
             biased;
-            tried = sending => tried,
-            next = self.failover.successor(node, led_by, !stays), if may_move => Tried::Overtaken(next),
+            tried = answer => tried,
+            // A process that hangs still accepts connections. Only its silence reveals it, and a
+            // probe notices that sooner than this request would.
+            () = node.falls_silent(), if !stays => Ok(Tried::Stalled),
         }
     }
 

@@ -335,6 +335,24 @@ fn with_file_size_limit(command: &Command, kib: Option<u32>) -> Command {
 }
 
 #[test]
+fn node_with_few_descriptors_and_many_clients_takes_a_snapshot() {
+    let directory = tempfile::tempdir().unwrap();
+    let (command, mut shell) = (node(directory.path()), Command::new("sh"));
+    shell.args(["-c", "ulimit -n 128; exec \"$0\" \"$@\""]);
+    shell.arg(command.get_program()).args(command.get_args());
+    shell.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
+    let mut running = Running::start(shell);
+    running.log_line("lowering --connections-max to 64");
+    let address = running.http_address();
+    wait_until_ready(&address);
+    let _idle: Vec<_> = (0..128).map(|_| std::net::TcpStream::connect(&address).unwrap()).collect();
+    for head in ["POST /add_vote?player=a", "POST /v1/snapshots"] {
+        let answer = request(&address, head);
+        assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");
+    }
+}
+
+#[test]
 fn a_disk_that_takes_no_log_is_exit_code_4() {
     let directory = tempfile::tempdir().unwrap();
     let (code, stderr) = run(with_file_size_limit(&node(directory.path()), Some(64)));
