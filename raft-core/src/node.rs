@@ -260,13 +260,15 @@ impl Node {
         result
     }
 
-    /// Gives up leadership at once, and asks the voter with most of the log to campaign. Unlike a
-    /// [transfer](Self::transfer_leadership) it does not wait until that has the whole log, so
-    /// entries that are not committed may be superseded. Does nothing unless this node leads.
+    /// Gives up leadership at once; entries that are not committed may be superseded. It names no
+    /// successor, because the node with most of the log may share this one's trouble. Does nothing
+    /// unless this node leads.
     pub fn step_down(&mut self, now: Instant) {
         self.advance_clock(now);
-        self.give_up_transfer();
-        self.abdicate();
+        if matches!(self.role, Role::Leader(_)) {
+            self.give_up_transfer();
+            self.become_follower(self.hard_state.term);
+        }
         self.debug_check_invariants();
     }
 

@@ -2,12 +2,14 @@
 //! replicate or apply. A leader that makes no progress gives up its role if another node could do
 //! better, and then lets the others campaign first.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use raft_core::{Instant as Moment, LogIndex, NodeId, RoleKind, Status};
 
 use super::Driver;
+use crate::random::random;
 use crate::status::Stall;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
@@ -29,6 +31,8 @@ const PROBATION: Duration = Duration::from_secs(60);
 #[derive(Debug)]
 pub(crate) struct Watchdog {
     election_timeout: Duration,
+    /// Keeps several sick nodes from campaigning at the same moment.
+    jitter: Duration,
     due: Moment,
     commit: Option<Standstill>,
     apply: Option<Standstill>,
@@ -58,6 +62,7 @@ impl Watchdog {
     pub(crate) fn new(election_timeout: Duration) -> Self {
         Self {
             election_timeout,
+            jitter: election_timeout / 256 * u32::from(random() as u8),
             due: Moment::default(),
             commit: None,
             apply: None,
@@ -83,7 +88,8 @@ impl Watchdog {
         now.since(standstill.since) >= self.patience().saturating_mul(SHARED_STALL_FACTOR)
     }
 
-    /// If the state machine hangs: the nodes that have applied what it waits for.
+    /// If the state machine hangs: the nodes that have applied what it waits for, the best
+    /// successor first.
     fn check_apply(&mut self, now: Moment, status: &Status) -> Option<Vec<NodeId>> {
         let peers_applied = std::mem::take(&mut self.peers_applied);
         // A restore shows no progress until it ends.
@@ -95,7 +101,9 @@ impl Watchdog {
             return None;
         };
         let ahead = peers_applied.into_iter().filter(|(_, index)| *index >= standstill.goal);
-        let ahead: Vec<_> = ahead.map(|(peer, _)| peer).collect();
+        let mut ahead: Vec<_> = ahead.map(|(peer, _)| peer).collect();
+        let matched = |id| status.peers.iter().find(|it| it.id == id).map(|it| it.match_index);
+        ahead.sort_by_key(|&id| Reverse(matched(id)));
         self.overtaken_at = self.overtaken_at.or((!ahead.is_empty()).then_some(now));
         // An entry may be slow everywhere, so this node gets twice the time that the fastest took.
         let is_late = |at: Moment| now.since(at) >= self.patience().max(at.since(standstill.since));
@@ -158,7 +166,9 @@ impl Driver {
         let on_probation = self.watchdog.stepped_down_at.filter(|at| now.since(*at) < PROBATION);
         if self.node.role().0 != RoleKind::Leader && (ahead.is_some() || on_probation.is_some()) {
             let leaderless_from = self.node.led_until().max(on_probation.unwrap_or_default());
-            self.node.campaign_from(leaderless_from.after(self.watchdog.head_start()));
+            self.node.campaign_from(
+                leaderless_from.after(self.watchdog.head_start()).after(self.watchdog.jitter),
+            );
         }
     }
 }
