@@ -17,15 +17,18 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// The shortest standstill that counts as a stall.
 const PATIENCE_MIN: Duration = Duration::from_secs(2);
 
-/// How many election timeouts a stall lasts at least, and a sick node leaves to other candidates.
-const TIMEOUTS: u32 = 4;
+/// How many election timeouts a stall lasts at least.
+const PATIENCE_TIMEOUTS: u32 = 4;
+
+/// How many election timeouts a sick node leaves to other candidates.
+const HEAD_START_TIMEOUTS: u32 = 2;
 
 /// A standstill that no other node would avoid counts as a stall after this multiple of the patience.
 const SHARED_STALL_FACTOR: u32 = 3;
 
 /// How long a node that has stepped down lets the others campaign first. It cannot tell whether its
 /// entries would get through again.
-const PROBATION: Duration = Duration::from_secs(60);
+const PROBATION: Duration = Duration::from_secs(30);
 
 /// Watches the commit index and the applied index of a node.
 #[derive(Debug)]
@@ -40,7 +43,7 @@ pub(crate) struct Watchdog {
     peers_applied: BTreeMap<NodeId, LogIndex>,
     /// When another node was first seen to have applied what this one waits for.
     overtaken_at: Option<Moment>,
-    stepped_down_at: Option<Moment>,
+    deposed_at: Option<Moment>,
 }
 
 /// An index that has not moved, though it had a goal.
@@ -68,7 +71,7 @@ impl Watchdog {
             apply: None,
             peers_applied: BTreeMap::new(),
             overtaken_at: None,
-            stepped_down_at: None,
+            deposed_at: None,
         }
     }
 
@@ -77,11 +80,11 @@ impl Watchdog {
     }
 
     fn head_start(&self) -> Duration {
-        self.election_timeout.saturating_mul(TIMEOUTS)
+        self.election_timeout.saturating_mul(HEAD_START_TIMEOUTS)
     }
 
     fn patience(&self) -> Duration {
-        self.head_start().max(PATIENCE_MIN)
+        self.election_timeout.saturating_mul(PATIENCE_TIMEOUTS).max(PATIENCE_MIN)
     }
 
     fn has_outlasted_all(&self, standstill: Standstill, now: Moment) -> bool {
@@ -155,7 +158,8 @@ impl Driver {
             tracing::warn!(%node, "steps down, so that a node whose entries get through leads");
             self.publisher.count_step_down(Stall::Replication);
             self.node.step_down(now);
-            self.watchdog.stepped_down_at = Some(now);
+            // The others take this node for alive for one more election timeout.
+            self.watchdog.deposed_at = Some(now.after(self.watchdog.election_timeout));
         } else if let Some(to) = (ahead.iter().flatten())
             .find_map(|&to| self.node.transfer_leadership(now, Some(to)).ok())
         {
@@ -163,7 +167,7 @@ impl Driver {
             self.publisher.count_step_down(Stall::Apply);
         }
 
-        let on_probation = self.watchdog.stepped_down_at.filter(|at| now.since(*at) < PROBATION);
+        let on_probation = self.watchdog.deposed_at.filter(|at| now.since(*at) < PROBATION);
         if self.node.role().0 != RoleKind::Leader && (ahead.is_some() || on_probation.is_some()) {
             let leaderless_from = self.node.led_until().max(on_probation.unwrap_or_default());
             self.node.campaign_from(

@@ -122,23 +122,21 @@ pub(crate) async fn connect(
 pub(crate) type PeerStream = (mpsc::Sender<wire::PeerRequest>, Streaming<wire::PeerReply>);
 
 /// Opens a stream for Raft messages to this address, and waits until both sides have accepted it.
-/// A stream for large data has a `bulk` timer, which runs from then on if the peer sends receipts.
+/// The timer runs from then on if the peer sends receipts.
 pub(crate) async fn open_peer_stream(
     identity: &Identity,
     peer: NodeId,
     address: &str,
-    bulk: Option<&ReceiptTimer>,
+    keepalive_timeout: Duration,
+    timer: &ReceiptTimer,
 ) -> Result<(PeerStream, Peer), LinkError> {
-    let keepalive_timeout = bulk.map_or(KEEPALIVE_TIMEOUT, |_| BULK_KEEPALIVE_TIMEOUT);
     let mut client = connect_to(identity, peer, address, keepalive_timeout).await?;
     let (requests, outgoing) = mpsc::channel(1);
     let content = Some(wire::peer_request::Content::Hello(identity.hello(peer)));
     // The queue is empty, so this does not wait.
     let _ = requests.send(wire::PeerRequest { content }).await;
     let mut request = tonic::Request::new(ReceiverStream::new(outgoing));
-    if bulk.is_some() {
-        request.metadata_mut().insert(RECEIPTS, 1.into());
-    }
+    request.metadata_mut().insert(RECEIPTS, 1.into());
     in_time(async {
         let (metadata, mut replies, _) = client.peer(request).await?.into_parts();
         let reply = replies.message().await?.and_then(|reply| reply.content);
@@ -147,9 +145,7 @@ pub(crate) async fn open_peer_stream(
             _ => None,
         };
         let peer = identity.check_welcome(welcome, peer).map_err(LinkError::Refused)?;
-        if let Some(timer) = bulk {
-            timer.reset(metadata.contains_key(RECEIPTS));
-        }
+        timer.reset(metadata.contains_key(RECEIPTS));
         Ok(((requests, replies), peer))
     })
     .await

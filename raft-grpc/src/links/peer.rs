@@ -29,7 +29,8 @@ use crate::cluster_time::ClusterTime;
 use crate::groups::dispatch::Groups;
 use crate::groups::fair_queue::{OfGroup, Receiver, Sender, fair_queue};
 use crate::links::connect::{
-    Backoff, FRAME_BYTES_TARGET, LinkError, LinkReport, PeerExit, PeerStream, open_peer_stream,
+    Backoff, FRAME_BYTES_TARGET, KEEPALIVE_TIMEOUT, LinkError, LinkReport, PeerExit, PeerStream,
+    open_peer_stream,
 };
 use crate::links::handshake::{Identity, Peer, Refusal, Refused};
 use crate::links::receipts::ReceiptTimer;
@@ -123,7 +124,8 @@ struct LinkState {
     refusal: Mutex<Option<Refused>>,
     answer: Mutex<Answer>,
     error: Mutex<Option<String>>,
-    /// The timers of the connections for entries and for snapshot chunks.
+    /// The timer of each [`Lane`].
+    urgent: ReceiptTimer,
     entries: ReceiptTimer,
     pieces: ReceiptTimer,
     /// Ends the pause before the next attempt, because that is now likely to succeed.
@@ -140,6 +142,7 @@ impl LinkState {
             refusal: Mutex::default(),
             answer: Mutex::default(),
             error: Mutex::default(),
+            urgent: ReceiptTimer::default(),
             entries: ReceiptTimer::default(),
             pieces: ReceiptTimer::default(),
             wake: Notify::new(),
@@ -159,7 +162,8 @@ impl LinkState {
     }
 
     fn is_stalled(&self) -> bool {
-        *self.connected.borrow() && (self.entries.is_overdue() || self.pieces.is_overdue())
+        let is_stalled = |timer: &ReceiptTimer| timer.is_stalled_beside(&self.urgent);
+        *self.connected.borrow() && (is_stalled(&self.entries) || is_stalled(&self.pieces))
     }
 
     fn drop_one(&self) {
@@ -414,7 +418,9 @@ impl LinkTask {
     /// Runs one connection, from the handshake to its end.
     async fn connect_and_send(&mut self) -> Result<std::convert::Infallible, LinkError> {
         let mut news = self.identity.book.watch();
-        let ((requests, mut replies), peer) = self.connect(None).await?;
+        let state = Arc::clone(&self.state);
+        let ((requests, mut replies), peer) =
+            self.connect(KEEPALIVE_TIMEOUT, &state.urgent).await?;
         *self.state.answer() = Answer::Welcome(peer.greeting.clone());
         let identity = Arc::clone(&self.identity);
         let mut refused = std::pin::pin!(identity.until_refused(peer));
@@ -434,7 +440,7 @@ impl LinkTask {
                 };
                 Ok::<_, LinkError>((room, first))
             };
-            let (room, first) = unless_ended(&mut replies, None, next).await??;
+            let (room, first) = unless_ended(&mut replies, &state.urgent, next).await??;
             let content = match first {
                 Some(first) => {
                     let envelopes = self.with_waiting([first]);
@@ -453,13 +459,14 @@ impl LinkTask {
     /// Opens a connection and waits until the peer has accepted this node.
     async fn connect(
         &mut self,
-        bulk: Option<&ReceiptTimer>,
+        keepalive: Duration,
+        timer: &ReceiptTimer,
     ) -> Result<(PeerStream, Peer), LinkError> {
         let Self { identity, peer, report, .. } = self;
         let known = identity.book.address(*peer, 0).unwrap_or_default();
         let address = identity.book.address(*peer, self.backoff.failures());
         report.address = address.ok_or(LinkError::NoAddress)?;
-        let opened = open_peer_stream(identity, *peer, &report.address, bulk).await?;
+        let opened = open_peer_stream(identity, *peer, &report.address, keepalive, timer).await?;
         identity.book.found(*peer, &known, &report.address);
         Ok(opened)
     }
@@ -496,11 +503,11 @@ impl LinkTask {
 /// Waits for `next`, but fails if the stream ends first. Receipts reset the timer meanwhile.
 async fn unless_ended<T>(
     replies: &mut Streaming<wire::PeerReply>,
-    timer: Option<&ReceiptTimer>,
+    timer: &ReceiptTimer,
     next: impl Future<Output = T>,
 ) -> Result<T, LinkError> {
     let end = async {
-        while let (Some(_), Some(timer)) = (replies.message().await?, timer) {
+        while replies.message().await?.is_some() {
             timer.reset(true);
         }
         Err(LinkError::Closed)

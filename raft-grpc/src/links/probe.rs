@@ -4,8 +4,9 @@ use raft_core::GroupId;
 use tokio::time::{Instant, timeout};
 
 use crate::config::is_sound;
-use crate::links::connect::{LinkError, open_peer_stream};
+use crate::links::connect::{KEEPALIVE_TIMEOUT, LinkError, open_peer_stream};
 use crate::links::handshake::{Identity, Refusal, Refused};
+use crate::links::receipts::ReceiptTimer;
 use crate::orders::{Done, Edit, LeaderOrder, OrderError, Orders};
 
 /// Carries out an operator's request on this node, unless it takes another node for a member.
@@ -42,7 +43,9 @@ async fn check_member(
         return Ok(());
     };
     let limit = deadline.saturating_duration_since(Instant::now()) / 2;
-    let called = timeout(limit, open_peer_stream(identity, id, address, None)).await;
+    let timer = ReceiptTimer::default();
+    let calling = open_peer_stream(identity, id, address, KEEPALIVE_TIMEOUT, &timer);
+    let called = timeout(limit, calling).await;
     let passing = [Refusal::NoGroup, Refusal::NeverMet(identity.id)];
     let is_passing = |refused: &Refused| passing.iter().any(|it| refused.is(it));
     let is_member = match called.unwrap_or(Err(LinkError::Silent)) {

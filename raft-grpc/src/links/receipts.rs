@@ -1,4 +1,4 @@
-//! Receipts: the receiver of large data tells the sender that bytes still arrive. So the sender can
+//! Receipts: the receiver of a stream tells the sender that bytes still arrive. So the sender can
 //! tell a slow connection, on which one message takes seconds, from one that is stuck.
 
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -17,7 +17,8 @@ pub(crate) const RECEIPTS: &str = "raft-receipts";
 
 const INTERVAL: Duration = Duration::from_millis(200);
 
-/// A connection without a receipt for this long is stalled. An idle one has keepalive pings.
+/// A connection whose last receipt is this much older than that of another one to the same peer is
+/// stalled. An idle one has keepalive pings.
 const STALLED_AFTER: Duration = Duration::from_millis(2500);
 
 /// Sends a receipt for each interval in which `has_read` was set.
@@ -49,8 +50,10 @@ impl ReceiptTimer {
         *self.since() = runs.then(Instant::now);
     }
 
-    pub(crate) fn is_overdue(&self) -> bool {
-        self.since().is_some_and(|since| since.elapsed() >= STALLED_AFTER)
+    /// Whether this connection is stalled while `other` works. A peer that is gone stalls neither.
+    pub(crate) fn is_stalled_beside(&self, other: &Self) -> bool {
+        let (own, other) = (*self.since(), *other.since());
+        own.zip(other).is_some_and(|(own, other)| other >= own + STALLED_AFTER)
     }
 
     fn since(&self) -> MutexGuard<'_, Option<Instant>> {

@@ -50,6 +50,7 @@ fn a_half_open_connection_is_noticed_and_replaced() {
     });
     proxy.is_frozen.store(true, Ordering::Relaxed);
     wait_for("the loss to be noticed", || {
+        assert!(!cluster.handle(1).status().peers.iter().any(|link| link.stalled), "it is gone");
         (!is_connected(&cluster, 1) && !is_connected(&cluster, 2)).then_some(())
     });
     assert_eq!(cluster.propose(1, 1), Ok(2), "two are a majority");

@@ -9,7 +9,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::linger::Linger;
 use super::{LinkTask, Request, request, unless_ended};
-use crate::links::connect::LinkError;
+use crate::links::connect::{BULK_KEEPALIVE_TIMEOUT, LinkError};
 use crate::links::wire;
 
 /// How long the connection for snapshot chunks stays open without any chunk.
@@ -40,8 +40,8 @@ impl LinkTask {
     async fn connect_and_send_entries(&mut self) -> Result<std::convert::Infallible, LinkError> {
         let state = Arc::clone(&self.state);
         state.entries.start();
-        let timer = Some(&state.entries);
-        let ((requests, mut replies), _) = self.connect(timer).await?;
+        let timer = &state.entries;
+        let ((requests, mut replies), _) = self.connect(BULK_KEEPALIVE_TIMEOUT, timer).await?;
         self.backoff.reset();
         let mut linger = Linger::default();
         loop {
@@ -88,8 +88,8 @@ impl LinkTask {
 
     async fn connect_and_send_pieces(&mut self, first: Envelope) -> Result<(), LinkError> {
         let state = Arc::clone(&self.state);
-        let timer = Some(&state.pieces);
-        let ((requests, mut replies), _) = self.connect(timer).await?;
+        let timer = &state.pieces;
+        let ((requests, mut replies), _) = self.connect(BULK_KEEPALIVE_TIMEOUT, timer).await?;
         self.backoff.reset();
         let mut next = Some(first);
         while let Some(piece) = next {
