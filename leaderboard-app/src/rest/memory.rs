@@ -36,7 +36,7 @@ const UNMEASURED_SHARE: u64 = 32;
 #[derive(Clone, Copy, Debug, Default, Serialize, JsonSchema)]
 #[schemars(rename = "Memory")]
 pub(crate) struct Usage {
-    /// The memory that the node may need: for the state, a copy of the boards, the log and buffers.
+    /// The memory that the node may need: for the state, copies of the boards, the log and buffers.
     pub(crate) used_bytes: u64,
     /// The smallest `--memory-max` of all members.
     pub(crate) max_bytes: u64,
@@ -53,7 +53,7 @@ impl Usage {
     const fn admits(self, growth: Growth, pending: u64) -> bool {
         match growth {
             Growth::None => true,
-            // These may take a part of the room for the copy.
+            // These may take a part of the room for copies.
             Growth::Update => {
                 self.used_bytes + pending < self.max_bytes.saturating_add(self.max_bytes / 8)
             }
@@ -87,10 +87,10 @@ impl Drop for Admitted<'_> {
     }
 }
 
-/// The memory that boards of this size need: a snapshot that is written or received is a second
-/// copy, and the allocator wastes a tenth.
-const fn with_copy(bytes: u64) -> u64 {
-    bytes * 11 / 5
+/// The memory that boards of this size need: a snapshot that is written or received can be a second
+/// copy, and a backup a third.
+const fn with_copies(bytes: u64) -> u64 {
+    bytes * 3
 }
 
 /// The most bytes of log after the last snapshot, and before it, that fit a limit.
@@ -145,7 +145,7 @@ fn measured(api: &Api, footprint: Footprint) -> Usage {
     let (after, before) = log_within(max_bytes);
     let log = memory.log_bytes.min(after + before) * 3 / 2;
     let base = BASE_BYTES.min(max_bytes / 2);
-    let used_bytes = base + log + with_copy(footprint.boards) + footprint.keys;
+    let used_bytes = base + log + with_copies(footprint.boards) + footprint.keys;
     let usage = Usage { used_bytes, max_bytes, full: used_bytes >= max_bytes };
     *memory.last() = (usage, footprint);
     let free = usage.free_bytes().saturating_sub(memory.pending.load(Relaxed));
@@ -161,7 +161,7 @@ pub(super) async fn admit<'a>(
     key: Option<&IdempotencyKey>,
     deadline: Deadline,
 ) -> Result<Admitted<'a>, Problem> {
-    let (memory, bytes) = (&api.memory, with_copy(size_of_growth(change) as u64));
+    let (memory, bytes) = (&api.memory, with_copies(size_of_growth(change) as u64));
     let admitted = |bytes| {
         memory.pending.fetch_add(bytes, Relaxed);
         Ok(Admitted { memory, bytes })
@@ -241,7 +241,7 @@ fn describe() {
         metrics::describe_gauge!(
             "leaderboard_memory_used_bytes",
             metrics::Unit::Bytes,
-            "Memory that the node may need for the state, a copy of the boards, the log and buffers"
+            "Memory that the node may need for the state, copies of the boards, the log and buffers"
         );
         metrics::describe_gauge!(
             "leaderboard_memory_max_bytes",

@@ -9,10 +9,11 @@ const UNKNOWN: u64 = 1 << 50;
 
 /// The smallest of the limits of cgroups, of the process and of the machine.
 pub(super) fn of_system() -> u64 {
-    // Much address space is reserved and never used.
+    // These also count stacks and the allocator's reserves, which are mapped and never used.
+    let data = getrlimit(Resource::Data).current.map(|bytes| bytes / 4 * 3);
     let address_space = getrlimit(Resource::As).current.map(|bytes| bytes / 2);
     let of_files = in_files(|path| std::fs::read_to_string(path).ok());
-    let limits = [getrlimit(Resource::Data).current, address_space, of_files];
+    let limits = [data, address_space, of_files];
     limits.into_iter().flatten().fold(UNKNOWN, u64::min)
 }
 
