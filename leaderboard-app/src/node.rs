@@ -136,6 +136,8 @@ fn begin_duties(api: &Arc<Api>, data_dir: PathBuf, addresses: joining::Addresses
     tokio::spawn(memory::watch(Arc::clone(api)));
     let (erasing, until) = (Arc::clone(api), stopping());
     tokio::spawn(async move { erasing.erasure.run(until).await });
+    let (summing, until) = (Arc::clone(api), stopping());
+    tokio::spawn(async move { summing.summaries.run(until).await });
     tokio::spawn(season_clock::run(api.raft.clone(), stopping()));
     tokio::spawn(agreement::run(api.raft.clone(), agreement::INTERVAL, stopping()));
 }
@@ -224,6 +226,7 @@ impl Node {
             commands: 1.into(),
             cluster_id: OnceLock::new(),
             erasure: Erasure::new(raft.clone(), data_dir.clone()),
+            summaries: rest::summary::Summaries::new(raft.clone()),
         });
         begin_duties(&api, data_dir, joining);
         service.open(Rest::new(Arc::clone(&api), guard), head_timeout, draining);

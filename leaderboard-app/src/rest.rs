@@ -60,6 +60,7 @@ mod request;
 mod reset_time;
 pub(crate) mod starting;
 mod stream;
+pub(crate) mod summary;
 mod tags;
 mod votes;
 mod wiring;
@@ -108,6 +109,7 @@ pub(crate) struct Api {
     pub(crate) cluster_id: OnceLock<HeaderValue>,
     /// Erases removed persons from the disk.
     pub(crate) erasure: Erasure,
+    pub(crate) summaries: summary::Summaries,
 }
 
 impl Api {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::ops::Deref;
-use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
+use std::sync::{Arc, RwLockReadGuard};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -11,7 +11,7 @@ use futures_util::future::join_all;
 use raft_core::{LogIndex, LogPosition, NodeId, SnapshotId, Timestamp};
 use raft_state_machine::StateMachine;
 use tokio::sync::watch;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
 
 use crate::cluster_time::ClusterTime;
@@ -25,6 +25,7 @@ use crate::links::handshake::Identity;
 use crate::missing_log::MissingLog;
 use crate::orders::{Done, Edit, LeaderOrder, OrderError, Orders};
 use crate::requests::{Requests, to_leader};
+use crate::state_lock::StateLock;
 use crate::status::NodeStatus;
 use crate::telemetry::events::{Events, NodeEvent, Readers};
 
@@ -58,7 +59,7 @@ pub struct RaftHandle<S: StateMachine> {
 
 /// The state that all handles of a node share.
 pub(crate) struct Shared<S> {
-    pub(crate) machine: Arc<RwLock<Machine<S>>>,
+    pub(crate) machine: Arc<StateLock<Machine<S>>>,
     pub(crate) requests: Arc<Requests>,
     pub(crate) orders: Orders,
     pub(crate) identity: Arc<Identity>,
@@ -91,7 +92,8 @@ impl<S: StateMachine> std::fmt::Debug for RaftHandle<S> {
 /// Read access to the state machine. The state does not change while the guard exists, so drop it
 /// soon, and do not hold it over an `.await` (it is not [`Send`], so the compiler reports this in
 /// spawned tasks). A thread that holds one must not request a second: if the node waits to apply an
-/// entry between the two, both deadlock.
+/// entry between the two, the second read times out, or deadlocks if it is
+/// [`read_stale`](RaftHandle::read_stale).
 pub struct ReadGuard<'a, S: StateMachine> {
     machine: RwLockReadGuard<'a, Machine<S>>,
 }
@@ -144,10 +146,10 @@ impl<S: StateMachine> RaftHandle<S> {
     }
 
     /// Waits until the local state satisfies `consistency`, then returns read access to it. Takes
-    /// at most [`NodeConfig::request_timeout`].
+    /// at most [`NodeConfig::request_timeout`], and blocks no thread while a batch is applied.
     ///
     /// # Errors
-    /// If the local state did not become fresh enough in time. It is always safe to try again.
+    /// If the local state did not become fresh enough in time, or a batch took longer. It is always safe to try again.
     pub async fn read(&self, consistency: Consistency) -> Result<ReadGuard<'_, S>, ReadError> {
         self.read_within(consistency, self.shared.request_timeout).await
     }
@@ -168,17 +170,32 @@ impl<S: StateMachine> RaftHandle<S> {
                 requests.read_linearizable(Read::Linearizable, deadline).await
             }
             Consistency::Lease => requests.read_linearizable(Read::Lease, deadline).await,
-            Consistency::AtLeast(index) if self.read_stale().applied().index < index => {
+            Consistency::AtLeast(index) => {
+                {
+                    let state = self.state_before(deadline).await?;
+                    if state.applied().index >= index {
+                        return Ok(state);
+                    }
+                }
                 requests.read_at_least(index, deadline).await
             }
-            Consistency::AtLeast(_) | Consistency::Stale => Ok(()),
+            Consistency::Stale => Ok(()),
         };
         fresh.map_err(|error| requests.explain(error))?;
-        if self.shared.machine.is_poisoned() {
+        self.state_before(deadline).await
+    }
+
+    async fn state_before(&self, deadline: Instant) -> Result<ReadGuard<'_, S>, ReadError> {
+        let lock = &self.shared.machine;
+        let checked = |machine| match lock.is_poisoned() {
             // The state machine panicked while it applied an entry; the node is about to stop.
-            return Err(ReadError::ShuttingDown);
+            true => Err(ReadError::ShuttingDown),
+            false => Ok(ReadGuard { machine }),
+        };
+        if let Some(machine) = lock.try_read() {
+            return checked(machine);
         }
-        Ok(self.read_stale())
+        checked(timeout_at(deadline, lock.read()).await.map_err(|_| ReadError::Timeout)?)
     }
 
     /// Answers a question about the state, as [`read`](Self::read) does, without a guard: so the
@@ -204,13 +221,12 @@ impl<S: StateMachine> RaftHandle<S> {
         join_all(commands.into_iter().map(|command| self.propose(command))).await
     }
 
-    /// Returns read access to the local state at once, however old the state is.
+    /// Returns read access to the local state, however old the state is. **Blocks the thread** while
+    /// a batch is applied, so async code uses [`read`](Self::read) with [`Consistency::Stale`]: a
+    /// blocked worker of the runtime delays heartbeats.
     #[must_use]
     pub fn read_stale(&self) -> ReadGuard<'_, S> {
-        // The lock is poisoned if the state machine panicked; the node then stops, see `Fatal`.
-        let machine = self.shared.machine.read();
-        let machine = machine.unwrap_or_else(PoisonError::into_inner);
-        ReadGuard { machine }
+        ReadGuard { machine: self.shared.machine.blocking_read() }
     }
 
     /// `Some` once a file of this node's log, or its directory, was deleted, moved or replaced. The

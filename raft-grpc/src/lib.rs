@@ -100,7 +100,7 @@
 //! | `orders/` | operator requests: members, leadership, snapshots; `requests/orders.rs` forwards them to the leader |
 //! | `security/` | TLS certificates and their rotation |
 //! | `status.rs`, `telemetry/`, `trail.rs` | status, events, metrics, and log lines that trace a command |
-//! | `clock.rs`, `cluster_time.rs`, `queue.rs`, `closing.rs`, `missing_log.rs`, `saved_state.rs` | small parts that the others share |
+//! | `clock.rs`, `cluster_time.rs`, `queue.rs`, `closing.rs`, `missing_log.rs`, `saved_state.rs`, `state_lock.rs` | small parts that the others share |
 //!
 //! # Authentication
 //!
@@ -135,6 +135,7 @@ mod requests;
 mod rescue;
 mod saved_state;
 mod security;
+mod state_lock;
 mod status;
 mod telemetry;
 mod trail;

@@ -2,7 +2,7 @@
 
 use std::net::TcpListener;
 use std::sync::atomic::AtomicUsize;
-use std::sync::{Arc, OnceLock, RwLock};
+use std::sync::{Arc, OnceLock};
 
 use raft_core::{
     Contact, DirectoryId, GroupId, Incarnation, LogIndex, LogPosition, Membership, Node, NodeId,
@@ -35,6 +35,7 @@ use crate::random::random;
 use crate::requests::Requests;
 use crate::saved_state::SavedState;
 use crate::security::Security;
+use crate::state_lock::StateLock;
 use crate::status::{Published, Publisher};
 use crate::telemetry::meters::{RequestMeters, apply_seconds};
 
@@ -315,7 +316,7 @@ pub(crate) fn check(
 
 /// The stages after the log: the state machine and its snapshots.
 pub(crate) struct Stages<S> {
-    machine: Arc<RwLock<Machine<S>>>,
+    machine: Arc<StateLock<Machine<S>>>,
     /// The last entry before the log, which the state machine reflects.
     base: LogIndex,
     apply: ApplyQueue,
@@ -335,9 +336,9 @@ impl<S: StateMachine> Stages<S> {
     ) -> Result<Self, StartError> {
         let base = snapshot.as_ref().map_or(LogIndex(0), Snapshot::index);
         let machine = from_snapshot(machine, store.clone(), snapshot).await?;
-        let machine = Arc::new(RwLock::new(machine));
+        let can_sync = machine.state.sync().is_some();
+        let machine = Arc::new(StateLock::new(machine));
         let (id, pace) = (config.id, config.snapshot_bytes_per_second_max);
-        let can_sync = machine.read().is_ok_and(|machine| machine.state.sync().is_some());
         let applier = Applier {
             id,
             machine: Arc::clone(&machine),

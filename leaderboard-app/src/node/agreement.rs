@@ -12,7 +12,7 @@ use std::time::Duration;
 use leaderboard_app_state::agreement::Difference;
 use leaderboard_app_state::leaderboard::Leaderboard;
 use metrics::Gauge;
-use raft_grpc::{RaftHandle, RoleKind};
+use raft_grpc::{Consistency, RaftHandle, RoleKind};
 use tokio::sync::watch;
 
 /// How often the leader starts a comparison, as long as the state changes.
@@ -28,10 +28,10 @@ pub(crate) async fn run(
     let alarm = alarm();
     let mut told = None;
     while tokio::time::timeout(interval, stopping.wait_for(|stopping| *stopping)).await.is_err() {
-        let (difference, next) = {
-            let state = raft.read_stale();
+        let look = |state: &Leaderboard| {
             (state.agreement().difference(), state.agreement().next(state.digest()))
         };
+        let Ok((difference, next)) = raft.query(Consistency::Stale, look).await else { continue };
         alarm.set(if difference.is_some() { 1.0 } else { 0.0 });
         if difference != told {
             tell(difference);

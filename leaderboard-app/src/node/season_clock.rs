@@ -10,7 +10,7 @@ use leaderboard_app_state::board_time::AHEAD_MAX;
 use leaderboard_app_state::leaderboard::Leaderboard;
 use leaderboard_app_state::log::change::Change;
 use metrics::Gauge;
-use raft_grpc::{RaftHandle, RoleKind};
+use raft_grpc::{Consistency, RaftHandle, RoleKind};
 use tokio::sync::watch;
 
 use crate::edge::duration::in_words;
@@ -29,11 +29,11 @@ pub(crate) async fn run(raft: RaftHandle<Leaderboard>, mut stopping: watch::Rece
             gauge.set(0.0);
             continue;
         }
-        let now = raft.time();
-        let (ahead, due) = {
-            let state = raft.read_stale();
+        let look = |state: &Leaderboard| {
+            let now = raft.time();
             (state.ahead_of(now), state.due(now))
         };
+        let Ok((ahead, due)) = raft.query(Consistency::Stale, look).await else { continue };
         gauge.set(ahead.as_secs_f64());
         if ahead > AHEAD_MAX && !told {
             tracing::warn!(

@@ -199,8 +199,7 @@ async fn change(api: Arc<Api>, request: Request) -> Result<Response, Problem> {
 /// Whether the board is new, and there are as many boards as this node allows. Nodes may have
 /// different limits, so this is no part of the replicated state: requests that arrive at the same
 /// moment can exceed the limit by a few boards.
-fn has_no_room(api: &Api, board: &BoardId) -> bool {
-    let state = api.raft.read_stale();
+fn has_no_room(api: &Api, state: &Leaderboard, board: &BoardId) -> bool {
     state.boards().len() >= api.boards_max && state.board(board).is_none()
 }
 
@@ -211,12 +210,18 @@ async fn set_board(
     presence: Presence,
     rules: RulesChange,
 ) -> Result<Response, Problem> {
+    let (is_new, is_too_many) = match presence {
+        Presence::Present => (false, false),
+        _ => {
+            let state = writing.state(api).await?;
+            (state.board(board).is_none(), has_no_room(api, &state, board))
+        }
+    };
     // Browsers take `.` and `..` for steps in the path.
     let is_step =
         matches!(board.as_str(), "." | "..").then(|| "cannot be in an address".to_owned());
     if let Some(why) = is_step.or_else(|| names::look_alike(board.as_str()))
-        && presence != Presence::Present
-        && api.raft.read_stale().board(board).is_none()
+        && is_new
     {
         return Err(Problem::refused(
             Code::InvalidName,
@@ -224,7 +229,7 @@ async fn set_board(
         ));
     }
     let change = Change::SetBoard { board: board.as_str(), presence, rules };
-    let veto = (presence != Presence::Present && has_no_room(api, board)).then(|| {
+    let veto = is_too_many.then(|| {
         let refusal = Refusal::TooManyBoards;
         writing::Veto { refusal, problem: writing::problem_of(Outcome::Refused(refusal), board) }
     });

@@ -19,6 +19,7 @@ use super::operations::refuse_if_stopping;
 use super::params::Params;
 use super::problem::{Code, Problem};
 use super::request::Deadline;
+use super::summary::Summary;
 use super::{Api, events, json};
 use crate::edge::body::{Request, Response};
 use crate::rest::disk_room::Room;
@@ -198,11 +199,7 @@ struct Link {
 /// leader.
 pub(crate) async fn cluster(api: Arc<Api>, request: Request) -> Result<Response, Problem> {
     Params::of_query(request.uri().query(), &[])?;
-    let (applied, digest, difference, ahead) = {
-        let (now, state) = (api.raft.time(), api.raft.read_stale());
-        let difference = state.agreement().difference();
-        (state.applied(), state.digest(), difference, state.ahead_of(now))
-    };
+    let Summary { applied, digest, difference, ahead } = api.summaries.newest().await;
     let status = api.raft.status();
     let raft = &status.raft;
     // The published status may be a moment older than the state machine.

@@ -9,7 +9,7 @@ use std::{fs, io};
 
 use leaderboard_app_state::leaderboard::Leaderboard;
 use leaderboard_app_state::log::change::Change;
-use raft_grpc::{Consistency, LogIndex, RaftHandle, SnapshotId};
+use raft_grpc::{Consistency, LogIndex, RaftHandle, ReadError, SnapshotId};
 use tokio::sync::watch;
 
 /// How often the node looks for removed persons. `docs/protection.md` promises twice this time,
@@ -39,7 +39,7 @@ impl Erasure {
     pub(crate) async fn run(&self, mut stopping: watch::Receiver<bool>) {
         while tokio::time::timeout(INTERVAL, stopping.wait_for(|stopping| *stopping)).await.is_err()
         {
-            if let Some(removal) = self.due()
+            if let Ok(Some(removal)) = self.due(STEP_TIMEOUT).await
                 && self.raft.snapshot(STEP_TIMEOUT).await.is_ok()
             {
                 self.erase(removal, STEP_TIMEOUT).await;
@@ -49,10 +49,10 @@ impl Erasure {
 
     /// The last removal of a player, if the name may still be on the disk: in the log, or in a snapshot
     /// that is older than one that this node has restored.
-    pub(crate) fn due(&self) -> Option<Removal> {
-        let removal = self.raft.read_stale().last_removal();
+    pub(crate) async fn due(&self, timeout: Duration) -> Result<Option<Removal>, ReadError> {
+        let removal = self.raft.read_within(Consistency::Stale, timeout).await?.last_removal();
         let done = *self.done.lock().unwrap_or_else(PoisonError::into_inner);
-        (removal > done).then_some(removal)
+        Ok((removal > done).then_some(removal))
     }
 
     /// Erases the players that were removed up to this entry. Call it after a snapshot of a later

@@ -2,7 +2,7 @@
 
 use http::HeaderMap;
 use leaderboard_app_state::leaderboard::Leaderboard;
-use raft_grpc::{Consistency, LogIndex, ReadGuard, RoleKind};
+use raft_grpc::{Consistency, LogIndex, LogPosition, ReadGuard, RoleKind};
 
 use super::Api;
 use super::level::Level;
@@ -108,21 +108,33 @@ impl Freshness {
         api: &Api,
         deadline: Deadline,
     ) -> Result<(ReadGuard<'_, Leaderboard>, Level), Problem> {
-        let (level, consistency) = self.plan(api);
-        let state = api.raft.read_within(consistency, deadline.left()).await;
-        Ok((state.map_err(Problem::of_read)?, level))
+        let read = |consistency| api.raft.read_within(consistency, deadline.left());
+        let (level, consistency) = if self.level == Level::Linearizable {
+            (Level::Linearizable, Consistency::Linearizable)
+        } else {
+            let state = read(Consistency::Stale).await.map_err(Problem::of_read)?;
+            match self.plan(api, state.applied()) {
+                (level, Consistency::Stale) => return Ok((state, level)),
+                plan => plan,
+            }
+        };
+        Ok((read(consistency).await.map_err(Problem::of_read)?, level))
     }
 
-    fn plan(self, api: &Api) -> (Level, Consistency) {
-        let least = self.least.map_or(LogIndex(0), |least| least.index);
-        let is_here = || api.raft.read_stale().applied().index >= least;
+    fn plan(self, api: &Api, applied: LogPosition) -> (Level, Consistency) {
+        let is_here = self.least.is_none_or(|least| applied.index >= least.index);
         match (self.level, self.least) {
-            (Level::Leader, _) if leads(api) && is_here() => (Level::Leader, Consistency::Stale),
+            (Level::Leader, _) if is_here && leads(api, applied) => {
+                (Level::Leader, Consistency::Stale)
+            }
             (Level::Linearizable | Level::Leader, _) => {
                 (Level::Linearizable, Consistency::Linearizable)
             }
             (Level::Session | Level::Stale, None) => (Level::Stale, Consistency::Stale),
-            (Level::Session | Level::Stale, Some(least)) if least.seen && !is_here() => {
+            (Level::Session | Level::Stale, Some(_)) if is_here => {
+                (Level::Session, Consistency::Stale)
+            }
+            (Level::Session | Level::Stale, Some(least)) if least.seen => {
                 (Level::Linearizable, Consistency::Linearizable)
             }
             (Level::Session | Level::Stale, Some(least)) => {
@@ -134,11 +146,11 @@ impl Freshness {
 
 /// Whether this node leads, as far as it knows, and has everything that earlier leaders
 /// acknowledged. It has that as soon as it has applied an entry of its own term.
-fn leads(api: &Api) -> bool {
+fn leads(api: &Api, applied: LogPosition) -> bool {
     let term = {
         let status = api.raft.watch_status();
         let raft = &status.borrow().raft;
         (raft.role == RoleKind::Leader).then_some(raft.term)
     };
-    term == Some(api.raft.read_stale().applied().term)
+    term == Some(applied.term)
 }

@@ -5,11 +5,12 @@ use std::sync::Arc;
 use http::HeaderValue;
 use http::header::CONTENT_TYPE;
 use leaderboard_app_state::leaderboard::Leaderboard;
+use raft_grpc::Consistency;
 
-use super::Api;
 use super::openapi::Document;
 use super::params::Params;
 use super::problem::Problem;
+use super::{Api, summary};
 use crate::edge::body::{Body, Request, Response};
 use crate::edge::recorder;
 use crate::routes;
@@ -18,11 +19,13 @@ use crate::routes;
 /// name is a separate series.
 const BOARDS_MAX: usize = 100;
 
-/// All metrics. Answers at once, with or without a leader.
+/// All metrics. Answers with or without a leader; without the boards if the state machine is busy.
 pub(crate) async fn metrics(api: Arc<Api>, request: Request) -> Result<Response, Problem> {
     Params::of_query(request.uri().query(), &[])?;
     let mut text = recorder::render();
-    tell_boards(&mut text, &api.raft.read_stale());
+    if let Ok(state) = api.raft.read_within(Consistency::Stale, summary::PATIENCE).await {
+        tell_boards(&mut text, &state);
+    }
     let mut response = Response::new(Body::from(text));
     let kind = HeaderValue::from_static(recorder::MEDIA_TYPE);
     response.headers_mut().insert(CONTENT_TYPE, kind);

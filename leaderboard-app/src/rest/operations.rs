@@ -140,7 +140,7 @@ struct Snapshot {
 pub(crate) async fn snapshot(api: Arc<Api>, request: Request) -> Result<Response, Problem> {
     let (_, deadline) = read(api.request_timeout, request, &[]).await?;
     refuse_if_stopping(&api)?;
-    let removal = api.erasure.due();
+    let removal = api.erasure.due(deadline.left()).await.map_err(Problem::of_read)?;
     let mut snapshot =
         api.raft.snapshot(deadline.left()).await.map_err(|error| problem_of(&error))?;
     let mut erased = true;

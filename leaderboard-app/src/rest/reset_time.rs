@@ -6,7 +6,7 @@ use std::sync::Arc;
 use http::StatusCode;
 use leaderboard_app_state::board_time::AHEAD_MAX;
 use leaderboard_app_state::log::change::Change;
-use raft_grpc::RoleKind;
+use raft_grpc::{Consistency, RoleKind};
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -56,8 +56,11 @@ pub(crate) async fn reset(api: Arc<Api>, request: Request) -> Result<Response, P
             }
         }
     }
-    let now = api.raft.time();
-    let ahead = api.raft.read_stale().ahead_of(now);
+    let (now, ahead) = {
+        let state = api.raft.read_within(Consistency::Stale, deadline.left()).await;
+        let now = api.raft.time();
+        (now, state.map_err(Problem::of_read)?.ahead_of(now))
+    };
     if ahead <= AHEAD_MAX {
         return Ok(json(&Reset { ahead_seconds: 0 }));
     }

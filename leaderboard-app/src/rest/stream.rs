@@ -83,7 +83,10 @@ pub(crate) async fn stream(api: Arc<Api>, request: Request) -> Result<Response, 
     };
     let (position, level, had) = as_fresh_as(&api.raft, seen, least, deadline).await?;
     let missing = |missing| unknown(&wanted, missing).seen_at(position, level);
-    let (feed, steps) = streams.follow(wanted.clone()).map_err(missing)?;
+    let (feed, steps) = {
+        let state = api.raft.read_within(Consistency::Stale, deadline.left()).await;
+        streams.follow(wanted.clone(), &state.map_err(Problem::of_read)?).map_err(missing)?
+    };
     if had == Resume::Nothing {
         // After this time, the rest arrives as a change.
         let _ = timeout(deadline.left().min(PATIENCE), feed.reflects(position.index)).await;
@@ -131,14 +134,15 @@ async fn as_fresh_as(
     least: Option<LogIndex>,
     deadline: Deadline,
 ) -> Result<(LogPosition, Level, Resume), Problem> {
-    let here = raft.read_stale().applied();
+    let limit = || deadline.left().min(PATIENCE);
+    let here =
+        raft.read_within(Consistency::Stale, limit()).await.map_err(Problem::of_read)?.applied();
     if let Some(seen) = seen
         && seen.max(least.unwrap_or_default()) <= here.index
     {
         return Ok((here, Level::Stale, Resume::Elsewhere(seen)));
     }
-    let limit = deadline.left().min(PATIENCE);
-    let fresh = raft.read_within(Consistency::Linearizable, limit).await;
+    let fresh = raft.read_within(Consistency::Linearizable, limit()).await;
     let here = fresh.map_err(Problem::of_read)?.applied();
     let had = match seen {
         None => Resume::Nothing,

@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, PoisonError, RwLock, RwLockWriteGuard, Weak, mpsc};
+use std::sync::{Arc, Weak, mpsc};
 use std::thread::JoinHandle;
 use std::time::Instant;
 
@@ -24,6 +24,7 @@ use crate::inbox::news::{News, NewsSender};
 use crate::inbox::pending::Applied;
 use crate::inbox::pending::{Answer, Waiter};
 use crate::saved_state::{self, Captured};
+use crate::state_lock::{StateLock, Writing};
 
 /// After this many entries the thread releases the lock, so that readers get access.
 const ENTRIES_PER_LOCK: usize = 512;
@@ -58,9 +59,9 @@ impl<S: StateMachine> Machine<S> {
 
     /// Applies those of these entries that the state does not reflect yet. Blocks.
     pub(crate) fn replay(self, entries: Vec<Entry>) -> Result<Self, Fatal> {
-        let (machine, batch) = (RwLock::new(self), Batch { entries, waiters: VecDeque::new() });
+        let (machine, batch) = (StateLock::new(self), Batch { entries, waiters: VecDeque::new() });
         apply_batch(&machine, batch, &watch::Sender::default())?;
-        Ok(machine.into_inner().unwrap_or_else(PoisonError::into_inner))
+        Ok(machine.into_inner())
     }
 }
 
@@ -193,7 +194,7 @@ impl ApplyQueue {
 /// The state of the apply thread.
 pub(crate) struct Applier<S> {
     pub(crate) id: NodeId,
-    pub(crate) machine: Arc<RwLock<Machine<S>>>,
+    pub(crate) machine: Arc<StateLock<Machine<S>>>,
     /// Publishes the last applied index; closed when the thread ends, also by a panic.
     pub(crate) applied: watch::Sender<LogIndex>,
     pub(crate) news: NewsSender,
@@ -207,7 +208,7 @@ impl<S: StateMachine> ApplyQuick for Applier<S> {
         let apply = || {
             if batch.entries.len() <= QUICK_ENTRIES_MAX
                 && batch.entries.iter().all(is_quick)
-                && let Ok(machine) = self.machine.try_write()
+                && let Some(machine) = self.machine.try_write()
                 && batch.entries.first().is_some_and(|first| first.index > machine.applied.index)
             {
                 let (Batch { entries, mut waiters }, begin) = (batch, Instant::now());
@@ -300,11 +301,11 @@ impl<S: StateMachine> Applier<S> {
     }
 
     fn position(&self) -> LogPosition {
-        self.machine.read().unwrap_or_else(PoisonError::into_inner).applied
+        self.machine.blocking_read().applied
     }
 
     fn saved_cluster(&self) -> Result<Option<DirectoryId>, Fatal> {
-        let machine = self.machine.read().unwrap_or_else(PoisonError::into_inner);
+        let machine = self.machine.blocking_read();
         machine.state.saved_cluster().map_err(Fatal::State)
     }
 
@@ -312,13 +313,13 @@ impl<S: StateMachine> Applier<S> {
         if self.saved_cluster()?.is_some() {
             return Ok(());
         }
-        let mut machine = self.machine.write().unwrap_or_else(PoisonError::into_inner);
+        let mut machine = self.machine.blocking_write();
         machine.state.save_cluster(cluster).map_err(Fatal::State)
     }
 
     fn capture(&self) {
         // The driver applies nothing while this job is unfinished, so a read lock is enough.
-        let machine = self.machine.read().unwrap_or_else(PoisonError::into_inner);
+        let machine = self.machine.blocking_read();
         let (index, capture) = (machine.applied.index, Captured::of(&machine.state));
         drop(machine);
         // Fails only if the driver has ended, and then the capture is not needed.
@@ -344,13 +345,13 @@ impl<S: StateMachine> Applier<S> {
         if newest > snapshot.index() || stopping.load(Ordering::Relaxed) {
             return Ok(false);
         }
-        let machine = self.machine.read().unwrap_or_else(PoisonError::into_inner);
+        let machine = self.machine.blocking_read();
         let restored = match restore(&machine.state, store, snapshot, Some(stopping)) {
             Err(_) if stopping.load(Ordering::Relaxed) => return Ok(false),
             restored => restored?,
         };
         drop(machine);
-        let mut machine = self.machine.write().unwrap_or_else(PoisonError::into_inner);
+        let mut machine = self.machine.blocking_write();
         let before = std::mem::replace(&mut *machine, Machine { state: restored, applied });
         drop(machine);
         self.applied.send_replace(applied.index);
@@ -406,12 +407,12 @@ impl<R: io::Read> io::Read for UntilStopped<'_, R> {
 
 /// Applies a batch, but stops before an entry that the state machine does not know.
 fn apply_batch<S: StateMachine>(
-    machine: &RwLock<Machine<S>>,
+    machine: &StateLock<Machine<S>>,
     batch: Batch,
     applied: &watch::Sender<LogIndex>,
 ) -> Result<(), Fatal> {
     let Batch { entries, mut waiters } = batch;
-    let saved = machine.read().unwrap_or_else(PoisonError::into_inner).applied;
+    let saved = machine.blocking_read().applied;
     let new = entries.partition_point(|entry| entry.index <= saved.index);
     for entry in &entries[..new] {
         // The state machine had this entry on its own disk when the node started.
@@ -420,7 +421,7 @@ fn apply_batch<S: StateMachine>(
     }
     let mut entries = entries.into_iter().skip(new).peekable();
     while entries.peek().is_some() {
-        let machine = machine.write().unwrap_or_else(PoisonError::into_inner);
+        let machine = machine.blocking_write();
         apply_locked(machine, &mut entries.by_ref().take(ENTRIES_PER_LOCK), &mut waiters, applied)?;
     }
     Ok(())
@@ -428,7 +429,7 @@ fn apply_batch<S: StateMachine>(
 
 /// Applies the entries, releases the lock, and answers their proposers.
 fn apply_locked<S: StateMachine>(
-    mut machine: RwLockWriteGuard<'_, Machine<S>>,
+    mut machine: Writing<'_, Machine<S>>,
     entries: &mut dyn Iterator<Item = Entry>,
     waiters: &mut VecDeque<(LogIndex, Waiter)>,
     applied: &watch::Sender<LogIndex>,

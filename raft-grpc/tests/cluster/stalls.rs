@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
-use raft_grpc::{NotApplied, RoleKind, Stall, Term};
+use raft_grpc::{Consistency, LogIndex, NotApplied, ReadError, RoleKind, Stall, Term};
 
 use crate::harness::{Cluster, PATIENCE, id, logs, number_command, wait_for};
 use crate::network::{Proxy, proxied};
@@ -89,6 +89,22 @@ fn leader_whose_state_machine_hangs_hands_over() {
     assert_eq!((handle.status().stall, handle.leader()), (Some(Stall::Apply), Some(id(new))));
     drop(blocks_apply);
     assert_eq!(cluster.agreed_state(), (111, 3));
+}
+
+#[test]
+fn read_behind_a_waiting_batch_keeps_its_timeout() {
+    let cluster = Cluster::started(1);
+    assert_eq!(cluster.propose(1, 1), Ok(1));
+    let handle = cluster.handle(1);
+    let blocks_apply = handle.read_stale();
+    let soon = std::time::Duration::from_millis(50);
+    cluster.block_on(handle.propose_within(number_command(10), soon)).expect_err("it hangs");
+    let read = |how, timeout| cluster.block_on(handle.read_within(how, timeout)).map(drop);
+    wait_for("the batch", || read(Consistency::Stale, soon).err());
+    let all = [Consistency::Stale, Consistency::AtLeast(LogIndex(1)), Consistency::Linearizable];
+    assert_eq!(all.map(|how| read(how, soon)), [Err(ReadError::Timeout); 3]);
+    drop(blocks_apply);
+    assert_eq!(all.map(|how| read(how, PATIENCE)), [Ok(()); 3]);
 }
 
 #[test]

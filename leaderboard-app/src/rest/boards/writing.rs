@@ -5,11 +5,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::{HeaderMap, HeaderValue};
 use leaderboard_app_state::idempotency::IdempotencyKey;
+use leaderboard_app_state::leaderboard::Leaderboard;
 use leaderboard_app_state::log::change::Change;
 use leaderboard_app_state::log::condition::Condition;
 use leaderboard_app_state::reply::{Outcome, Refusal, Replies};
 use leaderboard_app_state::types::{self, BoardId};
-use raft_grpc::LogPosition;
+use raft_grpc::{Consistency, LogPosition, NotApplied, ReadError, ReadGuard};
 use serde::Serialize;
 use xxhash_rust::xxh3::xxh3_128_with_seed;
 
@@ -85,6 +86,21 @@ impl Writing {
             IdempotencyKey::new(&format!("import-{hash:032x}")).expect("letters and digits")
         });
         Self { key, condition: Condition::Always, deadline: self.deadline }
+    }
+
+    /// This node's state, however old, for a check before the change is proposed.
+    pub(super) async fn state<'a>(
+        &self,
+        api: &'a Api,
+    ) -> Result<ReadGuard<'a, Leaderboard>, Problem> {
+        let state = api.raft.read_within(Consistency::Stale, self.deadline.left()).await;
+        state.map_err(|error| {
+            let why = match error {
+                ReadError::Timeout => NotApplied::Timeout,
+                _ => NotApplied::ShuttingDown,
+            };
+            Problem::of_write(&why.into(), self.key.is_some())
+        })
     }
 
     /// Proposes the change, and waits until it is committed and applied.

@@ -11,7 +11,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use leaderboard_app_state::encoding::digest::Digest;
 use leaderboard_app_state::leaderboard::Leaderboard;
-use raft_grpc::{LogIndex, NodeId, RaftHandle};
+use raft_grpc::{Consistency, LogIndex, NodeId, RaftHandle, ReadError, ReadGuard};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 
@@ -32,6 +32,9 @@ const QUIET_MAX: Duration = Duration::from_secs(5);
 /// How many different catch-up messages to the newest step are kept. The clients of a node that has
 /// died resume from the same entry.
 const CATCH_UPS_MAX: usize = 8;
+
+/// Read access to the boards.
+pub(super) type State<'a> = ReadGuard<'a, Leaderboard>;
 
 /// Where a client resumes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -139,12 +142,10 @@ impl Feed {
     pub(super) fn new(
         wanted: Subscription,
         raft: RaftHandle<Leaderboard>,
+        state: &State<'_>,
     ) -> Result<Self, Missing> {
-        let (index, list) = {
-            let state = raft.read_stale();
-            let (origin, scores) = wanted.find(&state)?;
-            (state.applied().index, List::of(origin, scores, wanted.rows))
-        };
+        let (origin, scores) = wanted.find(state)?;
+        let (index, list) = (state.applied().index, List::of(origin, scores, wanted.rows));
         Ok(Self {
             wanted,
             raft,
@@ -195,12 +196,14 @@ impl Feed {
                 },
                 () = sleep_until(quiet_until) => true,
             };
-            let told = match self.look(&mut digest) {
-                Ok(told) => told,
-                Err(missing) => {
+            let told = match self.state().await.map(|state| self.look(state, &mut digest)) {
+                Ok(Ok(told)) => told,
+                Ok(Err(missing)) => {
                     let why = messages::resync(missing.into());
                     return self.end(why.into());
                 }
+                // The state machine hangs or has failed. The clients continue at another node.
+                Err(_) => return,
             };
             if is_due && !told {
                 let step = self.newest().bookmark(*self.looked.borrow(), self.raft.leader());
@@ -214,22 +217,30 @@ impl Feed {
         }
     }
 
+    async fn state(&self) -> Result<State<'_>, ReadError> {
+        self.raft.read_within(Consistency::Stale, QUIET_MAX).await
+    }
+
     pub(super) fn newest(&self) -> Arc<Step> {
         Arc::clone(&self.step.borrow())
     }
 
     /// Publishes the next step and returns true if the list has changed. `digest` is that of the
     /// ranking at the last call.
-    pub(super) fn look(&self, digest: &mut Option<Digest>) -> Result<bool, Missing> {
+    pub(super) fn look(
+        &self,
+        state: State<'_>,
+        digest: &mut Option<Digest>,
+    ) -> Result<bool, Missing> {
         let before = self.newest();
         let (index, list) = {
-            let state = self.raft.read_stale();
             let (origin, scores) = self.wanted.find(&state)?;
             let had = digest.replace(scores.digest());
             let is_same = had == *digest && origin == before.list.origin;
             let list = (!is_same).then(|| List::of(origin, scores, self.wanted.rows));
             (state.applied().index, list)
         };
+        drop(state);
         let looked = *self.looked.borrow();
         let step = list.and_then(|list| before.next(looked, index, list));
         let told = step.map(|step| self.step.send_replace(Arc::new(step))).is_some();
@@ -250,7 +261,7 @@ impl Feed {
     }
 
     /// The message that brings a client to this step. `None` if it needs none yet.
-    pub(super) fn message_for(&self, had: Resume, step: &Step) -> Option<Bytes> {
+    pub(super) async fn message_for(&self, had: Resume, step: &Step) -> Option<Bytes> {
         Some(match had {
             _ if step.is_last => step.message.clone(),
             Resume::Nothing => step.snapshot(),
@@ -258,11 +269,14 @@ impl Feed {
             Resume::Step(had) if step.from.contains(&had) => step.message.clone(),
             // This node has applied that entry too, and will soon publish it.
             Resume::Elsewhere(had) if had >= step.index => return None,
-            Resume::Step(had) | Resume::Elsewhere(had) => self.catch_up(had, step),
+            Resume::Step(had) | Resume::Elsewhere(had) => match self.state().await {
+                Ok(state) => self.catch_up(&state, had, step),
+                Err(_) => step.restart(Why::TooOld),
+            },
         })
     }
 
-    fn catch_up(&self, from: LogIndex, step: &Step) -> Bytes {
+    fn catch_up(&self, state: &Leaderboard, from: LogIndex, step: &Step) -> Bytes {
         // Every statement leaves the list complete. A task that waits for this lock most likely
         // needs the same message.
         let mut known = self.catch_ups.lock().unwrap_or_else(PoisonError::into_inner);
@@ -270,16 +284,15 @@ impl Feed {
         if let Some(known) = known.iter().find(|known| known.from == from) {
             return known.message.clone();
         }
-        let message = self.work_out(from, step);
+        let message = self.work_out(state, from, step);
         if known.len() < CATCH_UPS_MAX {
             known.push(CatchUp { from, to: step.index, message: message.clone() });
         }
         message
     }
 
-    fn work_out(&self, from: LogIndex, step: &Step) -> Bytes {
-        let state = self.raft.read_stale();
-        let before = self.wanted.find(&state).ok().and_then(|(origin, scores)| {
+    fn work_out(&self, state: &Leaderboard, from: LogIndex, step: &Step) -> Bytes {
+        let before = self.wanted.find(state).ok().and_then(|(origin, scores)| {
             let is_same = origin == step.list.origin;
             is_same.then(|| scores.top_at(from, self.wanted.rows)).flatten()
         });

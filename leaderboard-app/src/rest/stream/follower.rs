@@ -57,7 +57,7 @@ impl Follower {
             self.steps.changed().await.ok()?;
             let step = Arc::clone(&self.steps.borrow_and_update());
             self.is_over = step.is_last;
-            if let Some(message) = self.feed.message_for(self.had, &step) {
+            if let Some(message) = self.feed.message_for(self.had, &step).await {
                 self.had = Resume::Step(step.index);
                 if !message.is_empty() {
                     return Some((message, self));

@@ -8,7 +8,7 @@ use leaderboard_app_state::leaderboard::Leaderboard;
 use raft_grpc::RaftHandle;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 
-use super::feed::{Feed, Step};
+use super::feed::{Feed, State, Step};
 use super::list::{Missing, Subscription};
 
 /// Rankings are updated at full speed if clients follow fewer than this; with more, less often.
@@ -54,13 +54,14 @@ impl Streams {
     pub(super) fn follow(
         self: &Arc<Self>,
         wanted: Subscription,
+        state: &State<'_>,
     ) -> Result<(Arc<Feed>, watch::Receiver<Arc<Step>>), Missing> {
         let mut feeds = self.feeds();
         // A feed that has ended will be removed in a moment.
         if let Some(feed) = feeds.get(&wanted).filter(|feed| !feed.newest().is_last) {
             return Ok((Arc::clone(feed), feed.steps()));
         }
-        let feed = Arc::new(Feed::new(wanted.clone(), self.raft.clone())?);
+        let feed = Arc::new(Feed::new(wanted.clone(), self.raft.clone(), state)?);
         let steps = feed.steps();
         feeds.insert(wanted, Arc::clone(&feed));
         tokio::spawn(RunningFeed { streams: Arc::clone(self), feed: Arc::clone(&feed) }.run());

@@ -62,7 +62,7 @@ impl Node {
 
     /// A follower of the board, and its feed.
     fn follow(&self, had: Resume) -> (Body, Arc<Feed>) {
-        let (feed, steps) = self.streams.follow(wanted()).unwrap();
+        let (feed, steps) = self.streams.follow(wanted(), &self.raft.read_stale()).unwrap();
         let listener = Listener::new(self.streams.place().unwrap());
         (Follower::new(Arc::clone(&feed), steps, had, listener).into_body(), feed)
     }
@@ -136,13 +136,13 @@ async fn who_is_slow_is_told_all_at_once_and_who_is_not_shares() {
 async fn who_comes_from_elsewhere_has_what_was_then() {
     let node = Node::start().await;
     let first = node.vote("a", 1).await;
-    let feed = Feed::new(wanted(), node.raft.clone()).unwrap();
+    let feed = Feed::new(wanted(), node.raft.clone(), &node.raft.read_stale()).unwrap();
     let mut changes = None;
     let between = node.vote("z", 5).await;
     let gone = node.propose(&Change::RemovePlayer { board: None, player: "z" }).await;
-    assert_eq!(feed.look(&mut changes), Ok(false), "the list is as it was");
+    assert_eq!(feed.look(node.raft.read_stale(), &mut changes), Ok(false), "the list is as it was");
     node.vote("b", 3).await;
-    assert_eq!(feed.look(&mut changes), Ok(true));
+    assert_eq!(feed.look(node.raft.read_stale(), &mut changes), Ok(true));
     let step = feed.newest();
     for (had, named) in [
         (Resume::Step(first), vec![]),
@@ -150,13 +150,17 @@ async fn who_comes_from_elsewhere_has_what_was_then() {
         (Resume::Elsewhere(between), vec!["z"]),
         (Resume::Elsewhere(gone), vec![]),
     ] {
-        let message = feed.message_for(had, &step).unwrap();
+        let message = feed.message_for(had, &step).await.unwrap();
         assert_eq!(name(&message), "event: delta", "{had:?}");
         let data = data(&message);
         assert_eq!((&data["gone"], &data["rows"][0]["player"]), (&named.into(), &"b".into()));
     }
-    assert_eq!(feed.message_for(Resume::Elsewhere(step.index), &step), None, "the client has it");
-    let useless = feed.message_for(Resume::Impossible, &step).unwrap();
+    assert_eq!(
+        feed.message_for(Resume::Elsewhere(step.index), &step).await,
+        None,
+        "the client has it"
+    );
+    let useless = feed.message_for(Resume::Impossible, &step).await.unwrap();
     assert_eq!(name(&useless), "event: resync");
     node.cluster.shutdown().await.unwrap();
 }

@@ -43,7 +43,7 @@ impl Wake for Watcher {
 fn who_is_answered_finds_it_applied() {
     let (applied, of_applied) = watch::channel(LogIndex(0));
     let watcher = Arc::new(Watcher { applied: of_applied, seen: Mutex::default() });
-    let machine = RwLock::new(Machine { state: Nothing, applied: LogPosition::default() });
+    let machine = StateLock::new(Machine { state: Nothing, applied: LogPosition::default() });
     let (answer, answered) = oneshot::channel();
     let mut answered = pin!(answered);
     let waker = Arc::clone(&watcher).into();
@@ -132,11 +132,11 @@ fn entry(index: u64) -> Entry {
     Entry { index: LogIndex(index), term: Term(1), timestamp: Timestamp(0), payload }
 }
 
-type Machines = Arc<RwLock<Machine<Last>>>;
+type Machines = Arc<StateLock<Machine<Last>>>;
 type Ends = (watch::Receiver<LogIndex>, tokio::sync::mpsc::Receiver<News>);
 
 fn applier() -> (ApplyQueue, Machines, Ends) {
-    let machine = Arc::new(RwLock::new(Machine { state: Last(0), applied: LogPosition::ZERO }));
+    let machine = Arc::new(StateLock::new(Machine { state: Last(0), applied: LogPosition::ZERO }));
     let (applied, of_applied) = watch::channel(LogIndex(0));
     let (news, told) = crate::inbox::news::news();
     let id = NodeId::new(1).unwrap();
@@ -159,7 +159,7 @@ fn the_driver_applies_quick_commands_but_waits_for_no_reader_and_overtakes_nothi
     let place =
         |answer: oneshot::Receiver<Answer>| answer.blocking_recv().unwrap().unwrap().response;
     assert_eq!(place(push(&queue, 1, "quick")), "driver");
-    let reader = machine.read().unwrap();
+    let reader = machine.blocking_read();
     let delayed = push(&queue, 2, "quick");
     drop(reader);
     assert_eq!(place(delayed), "thread");
@@ -209,7 +209,7 @@ async fn a_snapshot_that_has_made_way_for_newer_ones_is_left_out_with_what_follo
         }
     }
     applied.wait_for(|index| *index == LogIndex(31)).await.unwrap();
-    assert_eq!(machine.read().unwrap().state.0, 31);
+    assert_eq!(machine.blocking_read().state.0, 31);
     queue.close();
     assert!(news.recv().await.is_none(), "nothing failed");
 }
@@ -222,7 +222,7 @@ async fn a_restore_that_takes_long_does_not_keep_a_node_from_stopping() {
     queue.push(vec![entry(8)], VecDeque::new());
     tokio::task::spawn_blocking(move || queue.close()).await.unwrap();
     assert!(news.recv().await.is_none(), "nothing failed");
-    assert_eq!(machine.read().unwrap().state.0, 0, "what follows on it is not applied without it");
+    assert_eq!(machine.blocking_read().state.0, 0, "what follows on it is not applied without it");
 }
 
 #[test]
@@ -236,5 +236,5 @@ fn a_state_that_was_read_in_part_is_none() {
     queue.restore(snapshots[0].clone(), store);
     queue.close();
     assert!(news.try_recv().is_err(), "nothing failed");
-    assert_eq!(machine.read().unwrap().state.0, 0);
+    assert_eq!(machine.blocking_read().state.0, 0);
 }
