@@ -128,6 +128,13 @@ impl Memory {
         self.last().0
     }
 
+    /// Whether idempotency keys have taken the room of a copy of the boards. Their own limits are
+    /// the same on all nodes, and more than a small one holds.
+    fn is_full_of_keys(&self) -> bool {
+        let (Usage { used_bytes, max_bytes, .. }, Footprint { boards, keys }) = *self.last();
+        keys > max_bytes / 8 && used_bytes - boards >= max_bytes
+    }
+
     /// Whether the free memory holds this many more copies of the boards.
     pub(super) fn has_room_for_copies(&self, copies: usize) -> bool {
         let (usage, footprint) = *self.last();
@@ -172,27 +179,37 @@ pub(super) async fn admit<'a>(
     let read = async |consistency| {
         api.raft.read_within(consistency, deadline.left()).await.map_err(Problem::of_read)
     };
-    if !memory.usage().full || read(Consistency::Stale).await?.growth_by(change) != Growth::None {
-        // A node that lags would miss players, deletions, and an earlier try of this write.
-        let (growth, footprint) = {
-            let state = read(Consistency::Linearizable).await?;
-            let is_repeated = key.is_some_and(|key| state.keys().knows(key));
-            (if is_repeated { Growth::None } else { state.growth_by(change) }, state.footprint())
-        };
-        let usage = measured(api, footprint);
-        if !usage.admits(growth, memory.pending.load(Relaxed)) {
-            let detail = format!(
-                "Nothing was added: the boards fill the {} MiB that the smallest node may use. \
-                 Delete a board, or raise `--memory-max`.",
-                usage.max_bytes >> 20
-            );
-            return Err(Problem::refused(Code::MemoryFull, detail));
-        }
-        if growth != Growth::None {
-            return admitted(bytes);
-        }
+    // Deletions go on under a key too.
+    let adds_key =
+        key.is_some() && matches!(change, Change::Submit { .. } | Change::SetScore { .. });
+    if memory.usage().full
+        && !(adds_key && memory.is_full_of_keys())
+        && read(Consistency::Stale).await?.growth_by(change) == Growth::None
+    {
+        return admitted(0);
     }
-    admitted(0)
+    // A node that lags would miss players, deletions, and an earlier try of this write.
+    let (growth, footprint) = {
+        let state = read(Consistency::Linearizable).await?;
+        if key.is_some_and(|key| state.keys().knows(key)) {
+            return admitted(0);
+        }
+        (state.growth_by(change), state.footprint())
+    };
+    let usage = measured(api, footprint);
+    let what = if adds_key && memory.is_full_of_keys() {
+        "idempotency keys"
+    } else if !usage.admits(growth, memory.pending.load(Relaxed)) {
+        "boards"
+    } else {
+        return admitted(if growth == Growth::None { 0 } else { bytes });
+    };
+    let detail = format!(
+        "Nothing was added: {what} fill the {} MiB that the smallest node may use. Delete a board, \
+         or raise `--memory-max`.",
+        usage.max_bytes >> 20
+    );
+    Err(Problem::refused(Code::MemoryFull, detail))
 }
 
 /// The memory that a change takes if all that it names is new.
