@@ -57,7 +57,8 @@ pub enum WalError {
         /// The error of the operating system.
         source: io::Error,
     },
-    /// The process or the system has no file descriptor left. The disk is sound, but the log does
+    /// Takes the place of [`Disk`](Self::Disk), wherever that can occur, if the process or the
+    /// system has no file descriptor left. The disk is sound, but the log does
     /// not retry.
     #[error("cannot {doing} {file}: {source}; {RAISE_LIMIT}")]
     #[non_exhaustive]

@@ -143,7 +143,7 @@ impl Forwarder {
         let no_key_helps = request.is_write() && !request.may_be_sent_twice();
         let mut tries = Tries { no_key_helps, ..Tries::default() };
         let mut round = self.nodes.round_from(self.preferred(request));
-        let mut has_cluster = false;
+        let (mut has_cluster, mut successor_id) = (false, None);
         loop {
             let Some(node) = round.next() else {
                 if !tries.another_round_may_help() {
@@ -175,7 +175,7 @@ impl Forwarder {
                 request.aim_at(cluster);
             }
             tries.stays = request.brings_file()
-                || tries.stalled > 0 && tries.stalled >= self.nodes.minority();
+                || tries.stalled > 0 && tries.stalled >= self.nodes.minority() && !node.is_down();
             // A request that is not sent again gets all the remaining time.
             let has_all = no_key_helps || tries.stays;
             let limit = if has_all { left } else { left.min(self.try_timeout) };
@@ -184,7 +184,10 @@ impl Forwarder {
                 // This node could answer in time, so the late ones have a problem.
                 tries.late.drain(..).for_each(|late| late.was_slower_than(&node));
             }
-            if let Tried::Overtaken(successor) = &tried {
+            // Once for each leader, or the rounds would never end.
+            if let Tried::Overtaken(successor) = &tried
+                && successor_id.replace(successor.leader.id()) != Some(successor.leader.id())
+            {
                 round = self.nodes.round_from(Some(Arc::clone(&successor.leader)));
             }
             if let Some(answer) = self.learn(tried, &mut tries, request) {
@@ -356,6 +359,7 @@ impl Forwarder {
             // Boxed, so that the future of a request on a trunk stays small.
             Err(AskError::NotHere) => Box::pin(self.send_alone(node, request, limit)).await,
         };
+        let tried = tried.unless_from_another_server(request.is_write() && node.id().is_some());
         if let Tried::Unreachable(error) | Tried::Broken(error) = &tried {
             debug!(node = %node.address(), method = %request.method, error, "a try failed");
         }

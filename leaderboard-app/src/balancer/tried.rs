@@ -14,7 +14,7 @@ use super::failover::Successor;
 use super::problem::{Outcome, Retry};
 use super::reply::ReplyBody;
 use super::request::{ClientRequest, remove_hop_by_hop};
-use crate::edge::headers::IDEMPOTENCY_RECORDED;
+use crate::edge::headers::{IDEMPOTENCY_RECORDED, RAFT_NODE};
 
 /// Refusals whose cause a retry does not remove: an overloaded cluster, and a leader with a full
 /// disk that no other node can replace.
@@ -57,13 +57,27 @@ struct RetryAdvice {
 }
 
 impl Tried {
+    /// Takes no success from a server that has got the address of a node: every node names itself.
+    pub(super) fn unless_from_another_server(self, must_be_named: bool) -> Self {
+        match &self {
+            Self::Answered(answer)
+                if must_be_named
+                    && answer.status().is_success()
+                    && !answer.headers().contains_key(RAFT_NODE) =>
+            {
+                Self::Broken("another server answers at the node's address".to_owned())
+            }
+            _ => self,
+        }
+    }
+
     /// Whether a retry may give the nodes more work than the client did. An unreachable node has
     /// done nothing, and one that refused immediately, for example because it has no leader, almost
     /// nothing.
     pub(super) fn may_have_cost_work(&self) -> bool {
         match self {
             Self::Answered(_) | Self::Misdirected(_) | Self::Unreachable(_) => false,
-            // This happens once for each election, and a failover must not fail for the budget.
+            // A failover must not fail for the budget.
             Self::Overtaken(_) => false,
             Self::Broken(_) | Self::Stalled => true,
             Self::Refused(refused) => {

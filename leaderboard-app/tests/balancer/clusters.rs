@@ -147,7 +147,7 @@ async fn cluster_whose_members_are_the_silent_nodes_gets_writes() {
     let members = silent.map(|it| json!({ "id": 2, "http": it.to_string() }));
     let description = json!({ "members": members }).to_string();
     let node = fake::Node::start(move |seen: &Seen| match seen.header("raft-cluster") {
-        Some("one") => Act::ok(&description),
+        Some("one") => Act::ok(&description).with_header("raft-node", "1"),
         _ => Act::problem(421, "not_applied", "safe").with_header("raft-cluster", "one"),
     })
     .await;
@@ -178,6 +178,15 @@ async fn node_without_an_id_describes_itself_and_serves_no_scores() {
     let soon = [("request-timeout", "2s")];
     let read = front.request("GET", "/top_n_scores?consistency=stale", &soon, "").await;
     assert_eq!(read.json()["code"], "no_leader");
+}
+
+#[tokio::test]
+async fn other_server_at_the_address_of_a_node_acknowledges_no_write() {
+    let node = fake::Node::start(|_: &Seen| Act::ok("counted").with_header("raft-node", "1")).await;
+    let front = Front::before(&[&node]).await;
+    assert_eq!(vote(&front).await, 200);
+    node.behave(|_: &Seen| Act::ok("welcome to a web server"));
+    assert_eq!(front.post("/add_vote", "{}").await.json()["outcome"], "unknown");
 }
 
 #[tokio::test]

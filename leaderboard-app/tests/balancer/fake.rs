@@ -336,7 +336,8 @@ impl Desk {
             Act::Hang => std::future::pending().await,
             Act::Wait(told, text) => {
                 told.notified().await;
-                Ok(Answer::Whole(Response::new(text.into())))
+                let named = Response::builder().header("raft-node", "fake");
+                Ok(Answer::Whole(named.body(text.into()).expect("the header is valid")))
             }
         }
     }
