@@ -163,8 +163,12 @@ function fromItself({ address, healthy, since_ms: since, cluster: doc }, commit)
   return { id, address, state, role, lag, up, note: wrong, trouble: wrong, ...numbers(doc) };
 }
 
-function trouble(healthy, { log }) {
+function trouble(healthy, { log, stall, memory, links = [] }) {
   const lines = [
+    stall === "apply" && "Its state machine hangs.",
+    stall && stall !== "apply" && "It leads, but cannot commit.",
+    links.some((link) => link.stalled) && "Its large messages get lost: check the MTU.",
+    memory?.full && "Its memory is full: new players are refused.",
     healthy === false && "Not ready yet: the balancer passes it over.",
     log?.space === "low" && "Its disk is nearly full: entries wait for room.",
     log?.missing && "Its log files are missing: save a backup before you stop it.",

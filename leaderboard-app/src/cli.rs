@@ -20,6 +20,8 @@ use raft_grpc::{Fatal, StartError};
 use tracing_subscriber::EnvFilter;
 
 use crate::balancer::{self, BalancerArgs, BalancerError};
+use crate::build_info::Build;
+pub use crate::build_info::set_commit;
 use crate::cluster::{self, ClusterArgs};
 use crate::commands::certs::{self, CertsArgs, CertsError};
 use crate::commands::log_command::{self, LogArgs};
@@ -48,7 +50,7 @@ use log_lines::LogLines;
 #[derive(Debug, Parser)]
 #[command(
     name = "leaderboard",
-    version,
+    version = Build::own().to_string(),
     propagate_version = true,
     arg_required_else_help = true,
     after_help = "Options come from flags, then LEADERBOARD_… variables, then the file of --config.\n\

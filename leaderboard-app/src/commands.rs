@@ -32,6 +32,7 @@ mod request_error;
 mod scores;
 mod snapshot;
 mod status;
+mod survey;
 mod table;
 mod transfer;
 mod view;
@@ -186,6 +187,7 @@ enum Output {
 
 pub(crate) const STATUS_HELP: &str = "\
 Without --endpoints, shows all members of the cluster; with it, exactly these nodes.
+It looks for problems at all members, also if it is given only one, or a balancer.
 MEMBERS counts voters+learners. Two nodes with the same APPLIED index must have the
 same digest. -o json also shows each node's queues and latest events.
 
@@ -196,7 +198,7 @@ Examples:
   leaderboard status --endpoints 10.0.0.1:8081,10.0.0.2:8081 -o json
   leaderboard status -o json | jq -c '.[] | .endpoint, .cluster.events[]'
 
-Exit codes: 0 the nodes that answered see no problem; 1 there is a problem, and the
+Exit codes: 0 there is no problem, at most a note; 1 there is a problem, and the
 output shows what to do; 2 bad usage.";
 
 const LIST_HELP: &str = "\

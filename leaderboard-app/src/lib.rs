@@ -16,6 +16,7 @@
 //! read gets a read index from Raft, waits until this node has applied it, and reads the state.
 
 pub mod balancer;
+mod build_info;
 pub mod cli;
 mod cluster;
 mod commands;

@@ -7,5 +7,6 @@ use std::process::ExitCode;
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
+    leaderboard_app::cli::set_commit(option_env!("LEADERBOARD_BUILD_COMMIT").unwrap_or_default());
     leaderboard_app::cli::main()
 }

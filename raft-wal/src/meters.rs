@@ -15,8 +15,9 @@ pub(crate) struct Meters {
 }
 
 impl Meters {
-    /// Registers the metrics with the recorder that is installed now.
-    pub(crate) fn new() -> Self {
+    /// Registers the metrics with the recorder that is installed now, and counts the `damages` that
+    /// recovery has repaired.
+    pub(crate) fn new(damages: u64) -> Self {
         describe();
         let meters = Self {
             sync_seconds: metrics::histogram!("wal_sync_seconds"),
@@ -29,7 +30,8 @@ impl Meters {
         // Report all metrics from the start.
         meters.space(false);
         meters.scrubbed(0, false);
-        meters.repairs.increment(0);
+        meters.damages.increment(damages);
+        meters.repairs.increment(damages);
         meters
     }
 
@@ -67,6 +69,6 @@ fn describe() {
         Unit::Bytes,
         "Bytes checked for damage in the background"
     );
-    describe_counter!("wal_damages_total", "Damages found by background checks");
-    describe_counter!("wal_repairs_total", "Damaged segments that were rewritten");
+    describe_counter!("wal_damages_total", "Damages found at the start or by background checks");
+    describe_counter!("wal_repairs_total", "Damages that were repaired");
 }

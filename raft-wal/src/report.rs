@@ -47,6 +47,12 @@ pub struct RecoveryReport {
 }
 
 impl RecoveryReport {
+    /// How much damage recovery found and repaired. A torn write is none.
+    pub(crate) fn damages(&self) -> u64 {
+        let single = u64::from(self.identity_repaired) + u64::from(self.damage.is_some());
+        single + self.header_copies_damaged + self.snapshots_damaged
+    }
+
     /// Adds the fields that a plan does not know, or only at its end.
     pub(crate) fn conclude(&mut self, restored: &Restored, identity_intact: bool) {
         self.identity_repaired = !identity_intact;

@@ -86,9 +86,9 @@ pub struct WalStats {
     pub total_sync: Duration,
     /// Bytes read again to check them for damage.
     pub scrubbed_bytes: u64,
-    /// How often the scrub found damage.
+    /// How often recovery or the scrub found damage.
     pub damages: u64,
-    /// How often a damaged segment was rewritten.
+    /// How often recovery repaired damage, or a damaged segment was rewritten.
     pub repairs: u64,
     /// How often the writer had to wait for room on the disk.
     pub waits_for_space: u64,
@@ -192,7 +192,7 @@ impl Wal {
     ) -> Result<Opened, OpenError> {
         let OpenedLog { log, restored, identity, report } = Log::open(disk, &config)?;
         let timers = Timers::new(&config, Instant::now());
-        let wal = Self::start(log, timers, &config, Box::new(on_completion));
+        let wal = Self::start(log, timers, &config, report.damages(), Box::new(on_completion));
         let wal = wal.map_err(DiskError::of("start", "the threads of the log"))?;
         Ok(Opened { wal, restored, identity, report })
     }
@@ -201,6 +201,7 @@ impl Wal {
         log: Log,
         timers: Timers,
         config: &WalConfig,
+        damages: u64,
         on_completion: OnCompletion,
     ) -> io::Result<Self> {
         let shared = Arc::new(Shared {
@@ -209,7 +210,7 @@ impl Wal {
             backlog: AtomicU64::new(0),
             room: AtomicU64::new(log.room_bytes()),
             space_low: AtomicBool::new(false),
-            stats: Mutex::default(),
+            stats: Mutex::new(WalStats { damages, repairs: damages, ..WalStats::default() }),
         });
         let snapshots = log.snapshots().clone();
         let to = Arc::clone(&shared);

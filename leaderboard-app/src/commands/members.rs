@@ -9,7 +9,7 @@ use super::client::Client;
 use super::request_error::RequestError;
 use super::table::{or_dash, table};
 use super::view::{ClusterView, MemberView, Refusal, printable};
-use super::{Output, progress, say};
+use super::{Output, progress, say, survey};
 use crate::edge::address::NodeAddress;
 use crate::exit::{BAD_USAGE, FAILED, Failure};
 
@@ -25,7 +25,16 @@ const LOOK_TIMEOUT: Duration = Duration::from_secs(1);
 const PAUSE: Duration = Duration::from_millis(500);
 
 pub(super) async fn list(client: &Client, output: Output) -> Result<(), Failure> {
-    let (view, mut said) = client.describe_by_leader().await?;
+    let (mut view, mut said) = client.describe_by_leader().await?;
+    // Only a member itself knows that its state machine hangs.
+    let endpoints: Vec<&str> = client.endpoints.iter().map(NodeAddress::as_str).collect();
+    let mut hurried = client.clone();
+    hurried.timeout = client.timeout.min(LOOK_TIMEOUT);
+    let views = survey::complete(&hurried, [view.clone()], &endpoints, &[]).await;
+    for (at, member) in view.members.iter_mut().enumerate() {
+        member.healthy &= !views.iter().any(|it| it.node == member.id && it.stall.is_some());
+        said["members"][at]["healthy"] = member.healthy.into();
+    }
     match output {
         Output::Text => say(&table(&HEAD, &rows(&view))),
         Output::Json => {

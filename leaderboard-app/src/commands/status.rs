@@ -1,20 +1,20 @@
 //! `leaderboard status`: a line for each node, with its own view of the cluster.
 
 use std::io::{self, IsTerminal as _};
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use futures_util::future::join_all;
 use serde_json::{Value, json};
-use tokio::task::JoinSet;
 
 use super::client::Client;
 use super::table::{or_dash, table};
 use super::view::ClusterView;
-use super::{Output, StatusArgs, say};
+use super::{Output, StatusArgs, progress, say, survey};
 use crate::exit::{FAILED, Failure};
 
+mod network;
 mod problems;
-use problems::{Finding, problems};
+use problems::{Finding, Kind, problems};
 
 /// The interval of `--watch`.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -25,9 +25,9 @@ const PAUSE: Duration = Duration::from_millis(100);
 /// How long a temporary problem, such as an election, may last before it is reported.
 const PATIENCE: Duration = Duration::from_secs(3);
 
-const HEAD: [&str; 11] = [
+const HEAD: [&str; 12] = [
     "ENDPOINT", "ID", "ROLE", "LEADER", "TERM", "MEMBERS", "LAST", "COMMIT", "APPLIED", "SNAPSHOT",
-    "DIGEST",
+    "DIGEST", "VERSION",
 ];
 
 /// How many characters of a digest are shown, which is enough to distinguish two.
@@ -39,28 +39,41 @@ struct Report {
     said: Result<(ClusterView, Value), String>,
 }
 
+/// The result of asking everybody once.
+#[derive(Default)]
+struct Round {
+    /// The answers of the given addresses.
+    lines: Vec<Report>,
+    /// The views of these nodes and of the other members.
+    views: Vec<ClusterView>,
+}
+
 /// Shows the status once, now or after `--wait`, or repeatedly with `--watch`.
 pub(super) async fn run(args: &StatusArgs) -> Result<(), Failure> {
-    let client = Arc::new(args.endpoints.client()?);
+    let client = args.endpoints.client()?;
     if let Some(wait) = args.wait {
         return wait_until_well(&client, wait, args.output).await;
     }
     if !args.watch {
-        let (lines, problems) = look(&client, endpoints(&client).await?.0).await;
-        return show(&lines, &problems, args.output, "");
+        let (round, found) = look(&client, &endpoints(&client).await?.0).await;
+        return show(&round.lines, &found, args.output, "");
     }
     // A terminal shows only the last status; in a file, they follow each other.
     let before = if io::stdout().is_terminal() { "\u{1b}[H\u{1b}[2J" } else { "" };
     let mut interrupted = std::pin::pin!(tokio::signal::ctrl_c());
-    let mut last = Vec::new();
+    let (mut last, mut was_unsettled) = (Round::default(), false);
     loop {
         let round = async {
             let shown = match endpoints(&client).await {
                 Ok((endpoints, _)) => {
-                    let lines = ask(&client, endpoints).await;
-                    let found = of(&lines, &last);
-                    last = lines;
-                    show(&last, &found, args.output, before)
+                    let round = Round::ask(&client, &endpoints).await;
+                    let mut found = round.findings(&last);
+                    // A temporary problem counts in the second round in a row.
+                    if !std::mem::replace(&mut was_unsettled, is_unsettled(&found)) {
+                        found.retain(|it| it.kind != Kind::Temporary);
+                    }
+                    last = round;
+                    show(&last.lines, &found, args.output, before)
                 }
                 Err(nobody) => Err(nobody),
             };
@@ -76,28 +89,27 @@ pub(super) async fn run(args: &StatusArgs) -> Result<(), Failure> {
     }
 }
 
-/// Asks all nodes, and repeats that while a problem may be temporary.
-async fn look(client: &Arc<Client>, endpoints: Vec<String>) -> (Vec<Report>, Vec<Finding>) {
-    let begun = Instant::now();
-    let before = ask(client, endpoints.clone()).await;
-    let mut found = of(&before, &[]);
-    let mut lines = None;
-    while found.iter().any(|problem| problem.may_pass) && begun.elapsed() < PATIENCE {
-        tokio::time::sleep(PAUSE).await;
-        let now = ask(client, endpoints.clone()).await;
-        found = of(&now, &before);
-        lines = Some(now);
-    }
-    (lines.unwrap_or(before), found)
+fn is_unsettled(found: &[Finding]) -> bool {
+    found.iter().any(|finding| finding.kind == Kind::Temporary)
 }
 
-/// Waits until there is no problem and all nodes have applied the entries that existed at the
-/// start, then shows the status. Also shows it if that takes too long.
-async fn wait_until_well(
-    client: &Arc<Client>,
-    wait: Duration,
-    output: Output,
-) -> Result<(), Failure> {
+/// Asks all nodes, and repeats that while a problem may be temporary.
+async fn look(client: &Client, endpoints: &[String]) -> (Round, Vec<Finding>) {
+    let begun = Instant::now();
+    let first = Round::ask(client, endpoints).await;
+    let mut found = first.findings(&Round::default());
+    let mut last = None;
+    // However long the first round took: one round cannot tell a standstill from a moment's lag.
+    while is_unsettled(&found) && (last.is_none() || begun.elapsed() < PATIENCE) {
+        tokio::time::sleep(PAUSE).await;
+        found = last.insert(Round::ask(client, endpoints).await).findings(&first);
+    }
+    (last.unwrap_or(first), found)
+}
+
+/// Waits until there is no problem and all members have the entries that existed at the start, then
+/// shows the status. Also shows it if that takes too long.
+async fn wait_until_well(client: &Client, wait: Duration, output: Output) -> Result<(), Failure> {
     let begun = Instant::now();
     let endpoints = loop {
         match endpoints(client).await {
@@ -105,61 +117,93 @@ async fn wait_until_well(
             endpoints => break endpoints?.0,
         }
     };
-    let mut goal = None;
-    let mut last = Vec::new();
+    let (mut goal, mut last) = (None, Round::default());
     loop {
-        let lines = ask(client, endpoints.clone()).await;
-        let found = of(&lines, &last);
+        let round = Round::ask(client, &endpoints).await;
+        let mut found = round.findings(&last);
         // Lasting problems are reported, but not waited for.
-        let agree = views(&lines).count() == lines.len() && !found.iter().any(|it| it.may_pass);
-        if agree && goal.is_none() {
-            // A node that has just started does not know yet what is committed. The leader has all
-            // of it.
-            let leader = views(&lines).find(|view| view.leader == Some(view.node));
-            let committed = views(&lines).map(|view| view.commit_index).max();
-            goal = leader.map(|leader| leader.last_index).or(committed);
+        let mut is_done = round.lines.iter().all(|it| it.said.is_ok()) && !is_unsettled(&found);
+        if is_done && found.iter().all(|it| it.kind != Kind::Lasting) {
+            let behind = round.behind(&mut goal);
+            is_done = behind.is_none();
+            found.extend(behind.map(|text| Kind::Temporary.of(text)));
         }
-        let behind = views(&lines).find(|view| Some(view.applied_index) < goal);
-        let behind = behind.map(|view| {
-            let (node, applied) = (view.node, view.applied_index);
-            format!("node {node} has applied {applied} of {} entries", goal.unwrap_or_default())
-        });
-        if (agree && behind.is_none()) || begun.elapsed() >= wait {
-            show(&lines, &found, output, "")?;
-            return behind.map_or(Ok(()), |message| Err(Failure { exit_code: FAILED, message }));
+        if is_done || begun.elapsed() >= wait {
+            for finding in found.iter_mut().filter(|it| it.kind == Kind::AllowsRestart) {
+                finding.kind = Kind::Note;
+            }
+            return show(&round.lines, &found, output, "");
         }
-        last = lines;
+        last = round;
         tokio::time::sleep(PAUSE).await;
     }
 }
 
-async fn ask(client: &Arc<Client>, endpoints: Vec<String>) -> Vec<Report> {
-    let mut asked = JoinSet::new();
-    for (place, endpoint) in endpoints.into_iter().enumerate() {
-        let client = Arc::clone(client);
-        asked.spawn(async move {
-            let said = client.describe(&endpoint, client.timeout).await;
-            (place, Report { endpoint, said })
+impl Round {
+    async fn ask(client: &Client, endpoints: &[String]) -> Self {
+        let lines = join_all(endpoints.iter().map(|endpoint| async move {
+            let said = client.describe(endpoint, client.timeout).await;
+            Report { endpoint: endpoint.clone(), said }
+        }));
+        let lines = lines.await;
+        let given = lines.iter().filter_map(|line| Some(line.said.as_ref().ok()?.0.clone()));
+        let [answered, silent] = [true, false].map(|answers| {
+            let lines = lines.iter().filter(|it| it.said.is_ok() == answers);
+            lines.map(|it| it.endpoint.as_str()).collect::<Vec<_>>()
         });
+        let views = survey::complete(client, given, &answered, &silent).await;
+        Self { lines, views }
     }
-    let mut lines = asked.join_all().await;
-    lines.sort_by_key(|(place, _)| *place);
-    lines.into_iter().map(|(_, line)| line).collect()
+
+    /// What these answers reveal. `before` has the answers from a moment ago.
+    fn findings(&self, before: &Self) -> Vec<Finding> {
+        let silent = self.lines.iter().filter(|line| line.said.is_err()).count();
+        let text = format!("{silent} of {} do not answer", self.lines.len());
+        let mut found = Vec::from_iter((silent > 0).then(|| Kind::Lasting.of(text)));
+        found.extend(problems(&Vec::from_iter(&self.views), &Vec::from_iter(&before.views)));
+        if found.iter().all(|finding| finding.kind == Kind::Note) {
+            found.extend(survey::unseen(&self.views).iter().map(|member| {
+                Kind::Note.of(format!(
+                    "node {} cannot be asked from here, so only the others' view of it counts: \
+                     list it or a balancer in --endpoints",
+                    member.id
+                ))
+            }));
+        }
+        found
+    }
+
+    /// Why it is not certain that all members have the entries up to `goal`. The first call sets that.
+    fn behind(&self, goal: &mut Option<u64>) -> Option<String> {
+        // A node that has just started does not know yet what is committed. The leader has all of it.
+        let Some(leader) = survey::reference(&self.views).filter(|view| view.leads()) else {
+            let text = "only the leader knows whether all have caught up: list it in --endpoints";
+            return Some(text.to_owned());
+        };
+        let goal = *goal.get_or_insert(leader.last_index);
+        leader.members.iter().find_map(|member| {
+            let (verb, index) = match self.views.iter().find(|view| view.node == member.id) {
+                Some(view) => ("applied", view.applied_index),
+                None => ("stored", member.match_index.unwrap_or_default()),
+            };
+            (index < goal)
+                .then(|| format!("node {} has {verb} {index} of {goal} entries", member.id))
+        })
+    }
 }
 
-/// Shows the status and the problems.
-fn show(
-    lines: &[Report],
-    problems: &[Finding],
-    output: Output,
-    before: &str,
-) -> Result<(), Failure> {
+/// Shows the status, the notes and the problems.
+fn show(lines: &[Report], found: &[Finding], output: Output, before: &str) -> Result<(), Failure> {
     let text = match output {
         Output::Text => table(&HEAD, &lines.iter().map(row).collect::<Vec<_>>()),
         Output::Json => Value::Array(lines.iter().map(object).collect()).to_string(),
     };
     // One write, so that the screen does not flicker.
     say(&format!("{before}{text}"));
+    let (notes, problems): (Vec<_>, Vec<_>) = found.iter().partition(|it| it.kind == Kind::Note);
+    for note in notes {
+        progress(&format!("note: {}", note.text));
+    }
     if problems.is_empty() {
         return Ok(());
     }
@@ -175,7 +219,7 @@ pub(super) async fn endpoints(client: &Client) -> Result<(Vec<String>, usize), F
     let (view, _) = client.describe_any().await?;
     let known: Vec<String> = view.members.iter().filter_map(|member| member.http.clone()).collect();
     for member in view.members.iter().filter(|member| member.http.is_none()) {
-        super::progress(&format!(
+        progress(&format!(
             "where node {} answers HTTP is unknown: start it if it does not run, or else start it \
              with --advertise, or list it in --endpoints",
             member.id
@@ -207,6 +251,7 @@ fn row(Report { endpoint, said }: &Report) -> Vec<String> {
         view.applied_index.to_string(),
         view.snapshot_index.to_string(),
         view.digest.chars().take(DIGEST_SHOWN).collect(),
+        or_dash(view.build.as_ref()),
     ]
 }
 
@@ -215,18 +260,4 @@ fn object(Report { endpoint, said }: &Report) -> Value {
         Ok((_, said)) => json!({ "endpoint": endpoint, "cluster": said }),
         Err(why) => json!({ "endpoint": endpoint, "error": why }),
     }
-}
-
-/// The views of the nodes that answered.
-fn views(lines: &[Report]) -> impl Iterator<Item = &ClusterView> {
-    lines.iter().filter_map(|line| line.said.as_ref().ok().map(|(view, _)| view))
-}
-
-/// The problems that these answers reveal. `before` has the answers from a moment ago.
-fn of(lines: &[Report], before: &[Report]) -> Vec<Finding> {
-    let silent = lines.iter().filter(|line| line.said.is_err()).count();
-    let text = format!("{silent} of {} do not answer", lines.len());
-    let silent = (silent > 0).then_some(Finding { text, may_pass: false });
-    let (now, before): (Vec<_>, Vec<_>) = (views(lines).collect(), views(before).collect());
-    silent.into_iter().chain(problems(&now, &before)).collect()
 }

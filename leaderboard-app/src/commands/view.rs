@@ -4,6 +4,8 @@ use http::StatusCode;
 use serde::Deserialize;
 use serde_json::Value;
 
+use crate::build_info::Build;
+
 /// `GET /v1/cluster`, as far as it is shown. Other fields are ignored.
 #[derive(Clone, Debug, Deserialize)]
 pub(super) struct ClusterView {
@@ -27,6 +29,15 @@ pub(super) struct ClusterView {
     /// Why the node waits to be added, if it does.
     #[serde(default)]
     pub(super) joining: Option<String>,
+    /// Why the node makes no progress, if it does not.
+    #[serde(default)]
+    pub(super) stall: Option<String>,
+    #[serde(default)]
+    pub(super) build: Option<Build>,
+    #[serde(default)]
+    pub(super) incarnation: String,
+    #[serde(default)]
+    pub(super) memory: Option<MemoryView>,
     #[serde(default)]
     pub(super) links: Vec<LinkView>,
     #[serde(default)]
@@ -41,6 +52,12 @@ pub(super) struct ClusterView {
 #[derive(Clone, Debug, Deserialize)]
 pub(super) struct LinkView {
     pub(super) id: u64,
+    pub(super) address: String,
+    pub(super) connected: bool,
+    #[serde(default)]
+    pub(super) error: Option<String>,
+    #[serde(default)]
+    pub(super) stalled: bool,
     #[serde(default)]
     pub(super) clock_ahead_seconds: Option<i64>,
 }
@@ -49,6 +66,10 @@ pub(super) struct LinkView {
 #[derive(Clone, Debug, Deserialize)]
 pub(super) struct LogView {
     pub(super) space: String,
+    #[serde(default)]
+    pub(super) limping: bool,
+    #[serde(default)]
+    pub(super) damages: u64,
     #[serde(default)]
     pub(super) missing: Option<MissingView>,
 }
@@ -66,6 +87,12 @@ pub(super) struct MissingView {
 pub(super) struct DiskView {
     pub(super) free_bytes: u64,
     pub(super) total_bytes: u64,
+}
+
+/// The memory of a node.
+#[derive(Clone, Copy, Debug, Deserialize)]
+pub(super) struct MemoryView {
+    pub(super) full: bool,
 }
 
 /// A member, as a node sees it.

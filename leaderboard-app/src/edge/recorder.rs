@@ -5,9 +5,11 @@ use std::fmt::{Display, Write as _};
 use std::io;
 use std::sync::OnceLock;
 use std::thread::{self, JoinHandle};
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle};
+
+use crate::build_info::Build;
 
 /// The media type of [`render`].
 pub(crate) const MEDIA_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
@@ -65,9 +67,18 @@ fn recorder() -> Option<&'static PrometheusHandle> {
         let nothing = |error: &dyn Error| tracing::warn!(target: "leaderboard_app::recorder", "there are no metrics to show: {error}");
         let recorder = recorder.inspect_err(|error| nothing(error)).ok()?;
         tidy(recorder.clone()).inspect_err(|error| nothing(error)).ok()?;
+        tell_process();
         Some(recorder)
     };
     RECORDER.get_or_init(install).as_ref()
+}
+
+fn tell_process() {
+    let Build { version, commit } = Build::own();
+    metrics::describe_gauge!("leaderboard_build_info", "1, with this program's version and commit");
+    metrics::gauge!("leaderboard_build_info", "version" => version, "commit" => commit).set(1.0);
+    metrics::describe_gauge!("process_start_time_seconds", "When this process started, since 1970");
+    metrics::gauge!("process_start_time_seconds").set(UNIX_EPOCH.elapsed().unwrap_or_default());
 }
 
 /// Moves recorded values into the buckets regularly: they must not pile up if nobody reads them.

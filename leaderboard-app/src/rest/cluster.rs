@@ -8,7 +8,7 @@ use http::StatusCode;
 use leaderboard_app_state::agreement::Difference;
 use raft_grpc::{
     Consistency, Joining, LogIndex, LogPosition, LogStatus, MissingLog, NodeId, NodeStatus,
-    QueueDepths, RoleKind, Space,
+    QueueDepths, RoleKind, Space, Stall,
 };
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -21,6 +21,7 @@ use super::problem::{Code, Problem};
 use super::request::Deadline;
 use super::summary::Summary;
 use super::{Api, events, json};
+use crate::build_info::Build;
 use crate::edge::body::{Request, Response};
 use crate::rest::disk_room::Room;
 use crate::rest::memory::Usage;
@@ -38,6 +39,10 @@ struct Cluster {
     /// Set while this node is empty and waits to be added: `new_member`, or `replacement` if the
     /// member with its number must be removed first.
     joining: Option<&'static str>,
+    /// Set while this node makes no progress: `apply` if its state machine hangs; as a leader,
+    /// `replication` if its entries reach no majority, or `commit` if no majority stores them.
+    stall: Option<&'static str>,
+    build: Build,
     node: u64,
     role: String,
     leader: Option<u64>,
@@ -189,6 +194,10 @@ struct Link {
     id: u64,
     address: String,
     connected: bool,
+    /// Why there is no connection, once an attempt has failed.
+    error: Option<String>,
+    /// Whether entries do not get through, although small messages do.
+    stalled: bool,
     dropped: u64,
     /// By how much the other node's clock is ahead of this node's; negative if it is behind. The
     /// leader reports it for all nodes, a follower for the leader.
@@ -210,6 +219,8 @@ pub(crate) async fn cluster(api: Arc<Api>, request: Request) -> Result<Response,
         id: link.id.get(),
         address: link.address.clone(),
         connected: link.connected,
+        error: link.error.clone(),
+        stalled: link.stalled,
         dropped: link.dropped,
         clock_ahead_seconds: link.clock_ahead_seconds,
     });
@@ -231,6 +242,12 @@ pub(crate) async fn cluster(api: Arc<Api>, request: Request) -> Result<Response,
             Joining::Replacement => "replacement",
             _ => "new_member",
         }),
+        stall: status.stall.map(|stall| match stall {
+            Stall::Apply => "apply",
+            Stall::Replication => "replication",
+            _ => "commit",
+        }),
+        build: Build::own(),
         links: links.collect(),
         boards_ahead_seconds: ahead.as_secs(),
         log: Log::of(&status.log, api.raft.missing_log(), applied),
@@ -271,12 +288,12 @@ fn member(
         kind: if raft.membership.is_voter(id) { "voter" } else { "learner" },
         match_index: match_index.map(|index| index.0),
         lag_entries: match_index.filter(|_| leads).map(lag),
-        // A healthy member is connected to this node. If this node leads, the member has also
+        // A healthy member gets this node's messages. If this node leads, the member has also
         // answered recently and has loaded its state.
         healthy: if is_self {
-            raft.loaded
+            raft.loaded && status.stall.is_none()
         } else {
-            link.is_some_and(|link| link.connected)
+            link.is_some_and(|link| link.connected && !link.stalled)
                 && as_leader.is_none_or(|peer| peer.recently_active && peer.loading.is_none())
         },
     }
@@ -318,11 +335,16 @@ pub(crate) async fn readyz(api: Arc<Api>, request: Request) -> Result<Response, 
         }
     };
     refuse_if_stopping(&api)?;
-    let raft = api.raft.status().raft;
+    let NodeStatus { raft, stall, .. } = api.raft.status();
     if !raft.membership.contains(api.node) {
         // Its state gets older and older, or is still empty.
         let detail = "This node was removed from the cluster, or has not been added to it yet; use another one.";
         return Err(Problem::try_again(Code::NotAMember, detail));
+    }
+    // A leader that cannot commit still has a state to read.
+    if let Some(stall) = stall.filter(|stall| *stall == Stall::Apply || level != "stale") {
+        let detail = format!("This node makes no progress: {stall}.");
+        return Err(Problem::try_again(Code::Stalled, detail));
     }
     if !raft.loaded {
         let (applied, commit) = (raft.applied, raft.commit);
@@ -365,6 +387,7 @@ pub(super) fn describe(document: &mut Document) {
             Code::ShuttingDown,
             Code::NotAMember,
             Code::Loading,
+            Code::Stalled,
             Code::DeadlinePassed,
         ])
         .answers(
@@ -390,6 +413,8 @@ impl Cluster {
             id: id.into(),
             address: format!("127.0.0.1:{}", 7080 + id),
             connected: true,
+            error: None,
+            stalled: false,
             dropped: 0,
             clock_ahead_seconds: Some(0),
         };
@@ -397,6 +422,8 @@ impl Cluster {
             cluster: "leaderboard".to_owned(),
             cluster_id: Some("5d0c8e7b41f29a36c07e1b84d93f62a5".to_owned()),
             joining: None,
+            stall: None,
+            build: Build { version: "0.1.0".to_owned(), commit: "d5fe6a05".to_owned() },
             node: 1,
             role: "leader".to_owned(),
             leader: Some(1),

@@ -49,7 +49,7 @@ fn full_with(disk: &SimDisk, behind: impl Fn() + Send + 'static) -> (Wal, Receiv
         drop(tell.send(completion));
         behind();
     };
-    (Wal::start(log, timers, &config(), Box::new(tell)).unwrap(), completions)
+    (Wal::start(log, timers, &config(), 0, Box::new(tell)).unwrap(), completions)
 }
 
 fn wait_until(what: &str, is_so: impl Fn() -> bool) {

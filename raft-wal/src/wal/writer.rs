@@ -59,7 +59,7 @@ impl Writer {
         Self {
             shared: Arc::clone(shared),
             timers,
-            meters: Meters::new(),
+            meters: Meters::new(lock(&shared.stats).damages),
             log,
             helpers,
             batch_bytes: config.batch_bytes,

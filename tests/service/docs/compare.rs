@@ -26,7 +26,7 @@ static VARIES: LazyLock<Vec<(Regex, &str)>> = LazyLock::new(|| {
             r#""$1":N"#,
         ),
         // The ends of the lines of `status` and `members list`.
-        (r"(leader  |follower)( +\d+){7} +[0-9a-f]{12}$", "STATE"),
+        (r"(leader  |follower)( +\d+){7} +[0-9a-f]{12} +\S+$", "STATE"),
         (r"(yes)? +(127\S+ +127\S+) +\d+ +\d+ +yes$", " $2 HEALTHY"),
         // Digests, keys and times.
         (r"[0-9a-f]{12,}", "HEX"),

@@ -2,8 +2,10 @@
 
 use std::time::Duration;
 
+use super::network;
 use crate::commands::members::add_command;
-use crate::commands::view::ClusterView;
+use crate::commands::survey::reference;
+use crate::commands::view::{ClusterView, printable};
 use crate::edge::duration::in_words;
 
 /// Clocks that differ by more than this are reported.
@@ -15,23 +17,72 @@ const AHEAD_MAX_SECONDS: u64 = 10;
 /// A disk is nearly full with less free space than this, and than a tenth of its size.
 const ROOM_BYTES: u64 = 1 << 30;
 
-/// A problem of the cluster.
+/// A problem of the cluster, or a note.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Finding {
     pub(super) text: String,
-    /// The problem may be temporary: an election, or news that has not arrived yet.
-    pub(super) may_pass: bool,
+    pub(super) kind: Kind,
 }
 
-/// All problems. `before` has the views of the same nodes from a moment ago.
+/// What a finding means for the exit code, and for `--wait`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Kind {
+    /// No problem, but worth knowing.
+    Note,
+    /// A problem that may pass: an election, or news that has not arrived yet.
+    Temporary,
+    /// A problem that needs the operator.
+    Lasting,
+    /// A problem that a rolling restart may cure, so for `--wait` it is only a note.
+    AllowsRestart,
+}
+
+impl Kind {
+    pub(super) const fn of(self, text: String) -> Finding {
+        Finding { text, kind: self }
+    }
+}
+
+/// All findings. `before` has the views of the same nodes from a moment ago.
 pub(super) fn problems(views: &[&ClusterView], before: &[&ClusterView]) -> Vec<Finding> {
-    // A node that waits to be added has no leader and stands still, which needs no further words.
-    // With another cluster name it could not be added.
-    let name = reference(views).map(|view| &view.cluster);
-    let (waiting, others): (Vec<&ClusterView>, Vec<_>) =
-        views.iter().partition(|view| view.joining.is_some() && Some(&view.cluster) == name);
-    let waiting = waiting.into_iter().map(|view| Finding { text: joining(view), may_pass: true });
-    waiting.chain(problems_of_members(&others, before)).collect()
+    // A node that waits to be added, or whose log is missing, has no leader and no links and stands
+    // still, which needs no further words. With another cluster name it could not be added.
+    let name = reference(views.iter().copied()).map(|view| &view.cluster);
+    let (mut found, mut absent, mut active) = (Vec::new(), Vec::new(), Vec::new());
+    for &view in views {
+        if view.joining.is_some() && Some(&view.cluster) == name {
+            found.push(Kind::Temporary.of(joining(view)));
+            absent.push(view.node);
+        } else if let Some(text) = missing_log(view) {
+            found.push(Kind::Lasting.of(text));
+            absent.push(view.node);
+        } else {
+            active.push(view);
+        }
+    }
+    let Some(reference) = reference(active.iter().copied()) else { return found };
+    if let Some(finding) = clusters(&active) {
+        found.push(finding);
+    } else {
+        found.extend(diverged(&active).map(|text| Kind::Lasting.of(text)));
+        let faults = replication(&active, reference, before, &absent);
+        found.extend(faults.into_iter().map(|text| Kind::Temporary.of(text)));
+    }
+    for view in &active {
+        found.extend(disk(view).map(|text| Kind::Lasting.of(text)));
+        found.extend(damage(view));
+        found.extend(memory(view).map(|text| Kind::AllowsRestart.of(text)));
+    }
+    found.extend(versions(&active).map(|text| Kind::Note.of(text)));
+    found.extend(clocks(reference).into_iter().map(|text| Kind::Lasting.of(text)));
+    if reference.boards_ahead_seconds > AHEAD_MAX_SECONDS {
+        found.push(Kind::Lasting.of(format!(
+            "the time of the boards is {} ahead because a clock was, and their days, weeks and \
+             months don't advance: correct the clocks of all nodes, then run `leaderboard boards reset-time`",
+            in_words(Duration::from_secs(reference.boards_ahead_seconds))
+        )));
+    }
+    found
 }
 
 /// The commands that add a node which waits for that.
@@ -46,49 +97,96 @@ fn joining(view: &ClusterView) -> String {
     format!("node {node} is empty and waits to be added: run {add}")
 }
 
-fn problems_of_members(views: &[&ClusterView], before: &[&ClusterView]) -> Vec<Finding> {
-    let Some(reference) = reference(views) else { return Vec::new() };
-    let lasts = |text| Finding { text, may_pass: false };
-    let passes = |text| Finding { text, may_pass: true };
-    let mut found: Vec<_> = views.iter().filter_map(|view| missing_log(view)).map(lasts).collect();
-    // Such a node has no leader and stands still, which needs no further words.
-    let views: Vec<_> = views.iter().copied().filter(|it| it.missing_log().is_none()).collect();
-    let views = &views[..];
-    match clusters(views) {
-        Some(finding) => found.push(finding),
-        None => {
-            found.extend(views.iter().filter_map(|view| members(view, reference)).map(passes));
-            found.extend(diverged(views).map(lasts));
-            let behind = views.iter().filter_map(|view| stands_still(view, reference, before));
-            found.extend(behind.map(passes));
-            let ahead = views.iter().filter_map(|view| beyond_leader(view, reference, before));
-            found.extend(ahead.map(passes));
+/// What keeps entries from being committed and applied on all members but the `absent` ones.
+fn replication(
+    views: &[&ClusterView],
+    reference: &ClusterView,
+    before: &[&ClusterView],
+    absent: &[u64],
+) -> Vec<String> {
+    let (mut found, mut cut_off) = (Vec::new(), Vec::new());
+    for member in reference.members.iter().filter(|member| !absent.contains(&member.id)) {
+        let faults = network::faults(member, views, reference);
+        cut_off.extend((!faults.is_empty()).then_some(member.id));
+        found.extend(faults);
+    }
+    let is_led = views.iter().any(|view| view.leader.is_some());
+    if !is_led {
+        let text = "there is no leader: an election is in progress, or no majority is running and \
+                    connected";
+        found.push(text.to_owned());
+    }
+    for view in views {
+        found.extend(beyond_leader(view, reference, before));
+        if let Some(text) = stall(view, before) {
+            found.push(text);
+        } else if !cut_off.contains(&view.node) {
+            // Only if the cause is unknown are its effects worth telling.
+            let leaderless = (is_led && view.leader.is_none()).then(|| {
+                format!("node {} has no leader, although others have one: see its log", view.node)
+            });
+            let effect = members(view, reference).or(leaderless);
+            found.extend(effect.or_else(|| stands_still(view, reference, before)));
         }
-    }
-    if views.iter().any(|view| view.leader.is_none()) {
-        let text = "a node has no leader: an election is in progress, or no majority is running";
-        found.push(passes(text.to_owned()));
-    }
-    // Others are missed because they do not answer.
-    let unheard = reference.members.iter().filter(|it| it.http.is_none() && !it.healthy);
-    found.extend(unheard.map(|member| {
-        passes(format!("node {} has never been heard of: check whether it runs", member.id))
-    }));
-    found.extend(views.iter().filter_map(|view| disk(view)).map(lasts));
-    found.extend(clocks(reference).into_iter().map(lasts));
-    if reference.boards_ahead_seconds > AHEAD_MAX_SECONDS {
-        found.push(lasts(format!(
-            "the time of the boards is {} ahead because a clock was, and their days, weeks and \
-             months don't advance: correct the clocks of all nodes, then run `leaderboard boards reset-time`",
-            in_words(Duration::from_secs(reference.boards_ahead_seconds))
-        )));
     }
     found
 }
 
-/// The most reliable view: that of the newest leader, or else any.
-fn reference<'a>(views: &[&'a ClusterView]) -> Option<&'a ClusterView> {
-    views.iter().copied().max_by_key(|view| (view.leads(), view.term))
+/// A node that makes no progress, by its own verdict.
+fn stall(view: &ClusterView, before: &[&ClusterView]) -> Option<String> {
+    let (node, commit) = (view.node, view.commit_index);
+    // A node that tells no version has no verdict either.
+    let was = before.iter().find(|it| it.node == node).copied().unwrap_or(view);
+    let seems_stalled = view.build.is_none() && view.leads() && commit < was.last_index;
+    let cause = match view.stall.as_deref() {
+        Some("apply") => {
+            return Some(format!(
+                "the state machine of node {node} hangs: it does not apply the committed entries. \
+                 See its log, and restart it unless all nodes are that slow"
+            ));
+        }
+        Some("replication") => "its entries reach no majority. Check the network and its MTU",
+        None if !seems_stalled || commit > was.commit_index => return None,
+        _ => "no majority stores its entries. Check the other nodes' disks, and the network",
+    };
+    Some(format!("the commit index stands still at {commit}: node {node} leads, but {cause}"))
+}
+
+fn damage(view: &ClusterView) -> Option<Finding> {
+    let (node, log) = (view.node, view.log.as_ref()?);
+    if log.limping {
+        return Some(Kind::Temporary.of(format!(
+            "node {node} has lost entries to damage on its disk: restart no node until the leader \
+             has sent them again"
+        )));
+    }
+    (log.damages > 0).then(|| {
+        Kind::Note.of(format!(
+            "node {node} has found damage on its disk, which it repairs by itself: check the disk, \
+             and replace it if that happens again"
+        ))
+    })
+}
+
+fn memory(view: &ClusterView) -> Option<String> {
+    view.memory?.full.then(|| {
+        format!(
+            "the memory of node {} is full, so new players and boards are refused: delete some, or \
+             raise --memory-max",
+            view.node
+        )
+    })
+}
+
+/// Nodes that run different programs, as during an upgrade.
+fn versions(views: &[&ClusterView]) -> Option<String> {
+    let first = views.first()?;
+    let other = views.iter().find(|view| view.build != first.build)?;
+    let [one, other] = [first, other].map(|view| match &view.build {
+        Some(build) => printable(&format!("node {} runs {build}", view.node)),
+        None => format!("node {} runs an older program", view.node),
+    });
+    Some(format!("the versions are mixed: {one}, and {other}. Finish the upgrade"))
 }
 
 /// Nodes that belong to different clusters.
@@ -100,7 +198,7 @@ fn clusters(views: &[&ClusterView]) -> Option<Finding> {
              cluster with --endpoints",
             first.node, first.cluster, other.node, other.cluster
         );
-        return Some(Finding { text, may_pass: false });
+        return Some(Kind::Lasting.of(text));
     }
     let pair = |is_odd: fn(&ClusterView, &ClusterView) -> bool| {
         views.iter().enumerate().find_map(|(at, one)| {
@@ -118,7 +216,7 @@ fn clusters(views: &[&ClusterView]) -> Option<Finding> {
          directory, to be added with `leaderboard members add`"
     );
     // A former leader may not have heard of its successor yet.
-    Some(Finding { text, may_pass: by_id.is_none() })
+    Some(if by_id.is_none() { Kind::Temporary } else { Kind::Lasting }.of(text))
 }
 
 /// A node whose members differ from those of the reference.
@@ -244,135 +342,4 @@ fn clocks(reference: &ClusterView) -> Vec<String> {
 }
 
 #[cfg(test)]
-mod tests {
-    use serde_json::{Value, json};
-
-    use super::*;
-
-    fn view(node: u64, other: &Value) -> ClusterView {
-        let member = |id| json!({ "id": id, "kind": "voter", "healthy": true });
-        let mut view = json!({
-            "cluster": "c", "node": node, "role": if node == 1 { "leader" } else { "follower" },
-            "leader": 1, "term": 3, "members": [member(1), member(2), member(3)], "last_index": 9, "commit_index": 9,
-            "applied_index": 9, "snapshot_index": 0, "digest": "d",
-        });
-        for (name, value) in other.as_object().unwrap() {
-            view[name] = value.clone();
-        }
-        serde_json::from_value(view).unwrap()
-    }
-
-    /// The problems of three nodes with these differences.
-    fn said(differences: &[Value; 3]) -> Vec<String> {
-        let views: Vec<_> = (1..).zip(differences).map(|(node, it)| view(node, it)).collect();
-        let views: Vec<_> = views.iter().collect();
-        problems(&views, &views).into_iter().map(|problem| problem.text).collect()
-    }
-
-    #[test]
-    fn each_problem_is_named_and_nothing_else() {
-        let none = || json!({});
-        assert_eq!(said(&[none(), none(), json!({ "cluster_id": "a" })]), Vec::<String>::new());
-        let clock = |id, ahead: i64| json!({ "id": id, "clock_ahead_seconds": ahead });
-        let voter = |id, healthy: bool| json!({ "id": id, "kind": "voter", "healthy": healthy });
-        let members = |members: &[Value]| json!({ "members": members });
-        for (differences, words) in [
-            (
-                [none(), none(), json!({ "cluster": "d" })],
-                "belongs to the cluster \"c\", and node 3",
-            ),
-            (
-                [none(), json!({ "cluster_id": "a" }), json!({ "cluster_id": "b" })],
-                "nodes 2 and 3 have different cluster ids",
-            ),
-            (
-                [none(), json!({ "applied_index": 12 }), none()],
-                "node 2 has applied 12 entries, but the log of its leader, node 1, has only 9",
-            ),
-            (
-                [none(), none(), json!({ "role": "leader", "leader": 3, "term": 1 })],
-                "nodes 1 and 3 both lead",
-            ),
-            (
-                [none(), none(), members(&[voter(3, true)])],
-                "node 3 knows other members than node 1",
-            ),
-            (
-                [members(&[voter(1, true)]), none(), none()],
-                "node 2 is not a member, according to node 1",
-            ),
-            ([none(), json!({ "diverged": {} }), none()], "the state of node 2 differs"),
-            ([none(), none(), json!({ "digest": "e" })], "the state of node 3 differs"),
-            ([none(), json!({ "leader": null }), none()], "a node has no leader"),
-            (
-                [none(), json!({ "applied_index": 4 }), none()],
-                "node 2 does not catch up: it has applied 4 of 9",
-            ),
-            ([none(), json!({ "log": { "space": "low" } }), none()], "the disk of node 2 is full"),
-            (
-                [members(&[voter(1, true), voter(2, false)]), none(), none()],
-                "node 2 has never been heard of",
-            ),
-            (
-                [
-                    none(),
-                    json!({ "disk": { "free_bytes": 9 << 20, "total_bytes": 99 << 20 } }),
-                    none(),
-                ],
-                "the disk of node 2 is nearly full: 9 MiB are left",
-            ),
-            (
-                [json!({ "links": [clock(2, -3_456_000), clock(3, -3_456_000)] }), none(), none()],
-                "the clock of node 1 is 40 days ahead of that of most nodes",
-            ),
-            (
-                [json!({ "links": [clock(2, 0), clock(3, -60)] }), none(), none()],
-                "the clock of node 3 is 60 s behind that of most nodes",
-            ),
-            (
-                [json!({ "links": [clock(2, 60)] }), none(), none()],
-                "the clocks of nodes 2 and 1 are 60 s apart",
-            ),
-            (
-                [json!({ "boards_ahead_seconds": 3_456_000 }), none(), none()],
-                "leaderboard boards reset-time",
-            ),
-        ] {
-            let said = said(&differences);
-            assert!(said.iter().any(|text| text.contains(words)), "{words}: {said:?}");
-        }
-    }
-
-    #[test]
-    fn node_that_waits_to_be_added_gets_only_the_commands() {
-        let own =
-            json!({ "id": 3, "kind": "voter", "healthy": true, "raft": "a:1", "http": "a:2" });
-        for (why, members, words) in [
-            ("new_member", json!([]), "added: run `leaderboard members add 3 RAFT HTTP`"),
-            ("replacement", json!([own]), "remove 3`, then `leaderboard members add 3 a:1 a:2`"),
-        ] {
-            let empty =
-                json!({ "joining": why, "members": members, "leader": null, "applied_index": 0 });
-            let said = said(&[json!({}), json!({}), empty]);
-            assert!(matches!(&said[..], [text] if text.ends_with(words)), "{said:?}");
-        }
-    }
-
-    #[test]
-    fn follower_that_answers_later_than_its_leader_is_no_problem() {
-        let (leader, earlier) = (view(1, &json!({})), view(2, &json!({})));
-        let later = view(2, &json!({ "applied_index": 12 }));
-        assert_eq!(problems(&[&leader, &later], &[&leader, &earlier]), []);
-    }
-
-    #[test]
-    fn who_gets_on_does_not_stand_still() {
-        let (leader, then) = (view(1, &json!({})), view(2, &json!({ "applied_index": 4 })));
-        let now = view(2, &json!({ "applied_index": 5 }));
-        assert_eq!(problems(&[&leader, &now], &[&leader, &then]), []);
-        assert_eq!(problems(&[&leader, &now], &[&leader, &now]).len(), 1);
-        let later = view(1, &json!({ "commit_index": 99, "applied_index": 99, "digest": "later" }));
-        let done = view(2, &json!({}));
-        assert_eq!(problems(&[&later, &done], &[&leader, &done]), [], "it had all there was then");
-    }
-}
+mod tests;

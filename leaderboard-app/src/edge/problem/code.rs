@@ -72,6 +72,7 @@ pub(crate) enum Code {
     NotAMember,
     NotTheLeader,
     Loading,
+    Stalled,
     LeaderChanged,
     Interrupted,
     DeadlinePassed,
@@ -79,7 +80,7 @@ pub(crate) enum Code {
 }
 
 /// The status, word and title of each code, in the order of the codes.
-const TABLE: [(Code, StatusCode, &str, &str); 67] = [
+const TABLE: [(Code, StatusCode, &str, &str); 68] = [
     (Code::MalformedRequest, S::BAD_REQUEST, "malformed_request", "The request is malformed"),
     (Code::MalformedJson, S::BAD_REQUEST, "malformed_json", "The body is not JSON"),
     (
@@ -218,6 +219,7 @@ const TABLE: [(Code, StatusCode, &str, &str); 67] = [
     ),
     (Code::NotTheLeader, S::SERVICE_UNAVAILABLE, "not_the_leader", "Another node leads"),
     (Code::Loading, S::SERVICE_UNAVAILABLE, "loading", "This node is loading its state"),
+    (Code::Stalled, S::SERVICE_UNAVAILABLE, "stalled", "This node makes no progress"),
     (Code::LeaderChanged, S::SERVICE_UNAVAILABLE, "leader_changed", "The leader changed meanwhile"),
     (
         Code::Interrupted,

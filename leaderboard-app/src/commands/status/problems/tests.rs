@@ -1,0 +1,134 @@
+use serde_json::{Value, json};
+
+use super::*;
+
+fn view(node: u64, other: &Value) -> ClusterView {
+    let member = |id| json!({ "id": id, "kind": "voter", "healthy": true });
+    let mut view = json!({
+        "cluster": "c", "node": node, "role": if node == 1 { "leader" } else { "follower" },
+        "leader": 1, "term": 3, "members": [member(1), member(2), member(3)], "last_index": 9, "commit_index": 9,
+        "applied_index": 9, "snapshot_index": 0, "digest": "d",
+    });
+    for (name, value) in other.as_object().unwrap() {
+        view[name] = value.clone();
+    }
+    serde_json::from_value(view).unwrap()
+}
+
+/// The problems of three nodes with these differences.
+fn said(differences: &[Value; 3]) -> Vec<String> {
+    let views: Vec<_> = (1..).zip(differences).map(|(node, it)| view(node, it)).collect();
+    let views: Vec<_> = views.iter().collect();
+    problems(&views, &views).into_iter().map(|problem| problem.text).collect()
+}
+
+#[test]
+fn each_problem_is_named_and_nothing_else() {
+    let none = || json!({});
+    assert_eq!(said(&[none(), none(), json!({ "cluster_id": "a" })]), Vec::<String>::new());
+    let clock = |id, ahead: i64| json!({ "id": id, "address": "a:1", "connected": true, "clock_ahead_seconds": ahead });
+    let voter = |id, healthy: bool| json!({ "id": id, "kind": "voter", "healthy": healthy });
+    let members = |members: &[Value]| json!({ "members": members });
+    for (differences, words) in [
+        ([none(), none(), json!({ "cluster": "d" })], "belongs to the cluster \"c\", and node 3"),
+        (
+            [none(), json!({ "cluster_id": "a" }), json!({ "cluster_id": "b" })],
+            "nodes 2 and 3 have different cluster ids",
+        ),
+        (
+            [none(), json!({ "applied_index": 12 }), none()],
+            "node 2 has applied 12 entries, but the log of its leader, node 1, has only 9",
+        ),
+        (
+            [none(), none(), json!({ "role": "leader", "leader": 3, "term": 1 })],
+            "nodes 1 and 3 both lead",
+        ),
+        ([none(), none(), members(&[voter(3, true)])], "node 3 knows other members than node 1"),
+        (
+            [members(&[voter(1, true)]), none(), none()],
+            "node 2 is not a member, according to node 1",
+        ),
+        ([none(), json!({ "diverged": {} }), none()], "the state of node 2 differs"),
+        ([none(), none(), json!({ "digest": "e" })], "the state of node 3 differs"),
+        ([none(), json!({ "leader": null }), none()], "node 2 has no leader, although"),
+        ([json!({ "last_index": 10 }), none(), none()], "the commit index stands still at 9"),
+        (
+            [none(), json!({ "log": { "space": "ample", "limping": true } }), none()],
+            "restart no node",
+        ),
+        (
+            [none(), json!({ "applied_index": 4 }), none()],
+            "node 2 does not catch up: it has applied 4 of 9",
+        ),
+        ([none(), json!({ "log": { "space": "low" } }), none()], "the disk of node 2 is full"),
+        (
+            [members(&[voter(1, true), voter(2, false)]), none(), none()],
+            "node 2 does not answer its leader",
+        ),
+        (
+            [none(), json!({ "disk": { "free_bytes": 9 << 20, "total_bytes": 99 << 20 } }), none()],
+            "the disk of node 2 is nearly full: 9 MiB are left",
+        ),
+        (
+            [json!({ "links": [clock(2, -3_456_000), clock(3, -3_456_000)] }), none(), none()],
+            "the clock of node 1 is 40 days ahead of that of most nodes",
+        ),
+        (
+            [json!({ "links": [clock(2, 0), clock(3, -60)] }), none(), none()],
+            "the clock of node 3 is 60 s behind that of most nodes",
+        ),
+        (
+            [json!({ "links": [clock(2, 60)] }), none(), none()],
+            "the clocks of nodes 2 and 1 are 60 s apart",
+        ),
+        (
+            [json!({ "boards_ahead_seconds": 3_456_000 }), none(), none()],
+            "leaderboard boards reset-time",
+        ),
+    ] {
+        let said = said(&differences);
+        assert!(said.iter().any(|text| text.contains(words)), "{words}: {said:?}");
+    }
+}
+
+#[test]
+fn node_that_waits_to_be_added_gets_only_the_commands() {
+    let own = json!({ "id": 3, "kind": "voter", "healthy": true, "raft": "a:1", "http": "a:2" });
+    for (why, members, words) in [
+        ("new_member", json!([]), "added: run `leaderboard members add 3 RAFT HTTP`"),
+        ("replacement", json!([own]), "remove 3`, then `leaderboard members add 3 a:1 a:2`"),
+    ] {
+        let empty =
+            json!({ "joining": why, "members": members, "leader": null, "applied_index": 0 });
+        let said = said(&[json!({}), json!({}), empty]);
+        assert!(matches!(&said[..], [text] if text.ends_with(words)), "{said:?}");
+    }
+}
+
+#[test]
+fn follower_that_answers_later_than_its_leader_is_no_problem() {
+    let (leader, earlier) = (view(1, &json!({})), view(2, &json!({})));
+    let later = view(2, &json!({ "applied_index": 12 }));
+    assert_eq!(problems(&[&leader, &later], &[&leader, &earlier]), []);
+}
+
+#[test]
+fn leader_under_load_with_uncommitted_entries_is_no_problem() {
+    let then = view(1, &json!({ "last_index": 20 }));
+    let now = view(1, &json!({ "last_index": 30, "commit_index": 12 }));
+    assert_eq!(problems(&[&now], &[&then]), []);
+    let build = json!({ "version": "1", "commit": "c" });
+    let has_verdict = view(1, &json!({ "last_index": 20, "build": build }));
+    assert_eq!(problems(&[&has_verdict], &[&has_verdict]), []);
+}
+
+#[test]
+fn who_gets_on_does_not_stand_still() {
+    let (leader, then) = (view(1, &json!({})), view(2, &json!({ "applied_index": 4 })));
+    let now = view(2, &json!({ "applied_index": 5 }));
+    assert_eq!(problems(&[&leader, &now], &[&leader, &then]), []);
+    assert_eq!(problems(&[&leader, &now], &[&leader, &now]).len(), 1);
+    let later = view(1, &json!({ "commit_index": 99, "applied_index": 99, "digest": "later" }));
+    let done = view(2, &json!({}));
+    assert_eq!(problems(&[&later, &done], &[&leader, &done]), [], "it had all there was then");
+}
