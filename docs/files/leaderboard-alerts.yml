@@ -11,6 +11,30 @@ groups:
           summary: The cluster has no leader and cannot accept writes
           action: Run `leaderboard status`, and start the nodes that do not answer. A majority must run and reach each other.
 
+      - alert: LeaderboardWritesStall
+        expr: raft_stalled > 0 and on (job, instance) raft_is_leader == 1
+        for: 30s
+        labels: { severity: page }
+        annotations:
+          summary: The leader {{ $labels.instance }} makes no progress ({{ $labels.cause }}), so writes time out
+          action: Run `leaderboard status`, which names the cause. Check the MTU, and the disks of the followers.
+
+      - alert: LeaderboardBalancerDown
+        expr: up{job="leaderboard-balancer"} == 0
+        for: 1m
+        labels: { severity: page }
+        annotations:
+          summary: The balancer {{ $labels.instance }} does not answer
+          action: Restart it. Its clients cannot reach the cluster.
+
+      - alert: LeaderboardMemoryFull
+        expr: leaderboard_memory_full > 0
+        for: 1m
+        labels: { severity: page }
+        annotations:
+          summary: The memory of {{ $labels.instance }} is full, so new players and boards are refused
+          action: Delete boards or players, or raise --memory-max on all nodes.
+
       - alert: LeaderboardStateDiverged
         expr: state_diverged > 0
         labels: { severity: page }
@@ -84,8 +108,54 @@ groups:
           summary: "{{ $labels.instance }} does not answer"
           action: Restart it. If its disk is lost, remove the node and add a new one. If a second node fails, the cluster may stop.
 
+      # A link that loses large packets seems to work for a moment after each new connection.
+      - alert: LeaderboardLinkDown
+        expr: avg_over_time(raft_peer_up[2m]) < 0.75
+        for: 3m
+        labels: { severity: ticket }
+        annotations:
+          summary: Messages of {{ $labels.instance }} do not reach node {{ $labels.peer }}
+          action: Run `leaderboard status`, which shows whether the node is down, unreachable, or loses large packets.
+
+      - alert: LeaderboardNodeStalled
+        expr: raft_stalled{cause="apply"} > 0
+        for: 1m
+        labels: { severity: ticket }
+        annotations:
+          summary: The state machine of {{ $labels.instance }} hangs
+          action: Read its log, and restart it unless all nodes hang at the same entry.
+
+      - alert: LeaderboardLeaderGaveWay
+        expr: increase(raft_stall_step_downs_total[1h]) > 0
+        labels: { severity: ticket }
+        annotations:
+          summary: The leader {{ $labels.instance }} gave way because it made no progress ({{ $labels.cause }})
+          action: Run `leaderboard status`, and read the log of that node.
+
+      - alert: LeaderboardMemoryNearlyFull
+        expr: leaderboard_memory_used_bytes / leaderboard_memory_max_bytes > 0.85
+        for: 15m
+        labels: { severity: ticket }
+        annotations:
+          summary: The memory of {{ $labels.instance }} is nearly full
+          action: Delete boards or players, or raise --memory-max on all nodes.
+
+      # An older program has no leaderboard_build_info.
+      - alert: LeaderboardVersionsMixed
+        expr: >
+          count(count by (version, commit) (leaderboard_build_info{job="leaderboard-node"})) > 1
+          or count(leaderboard_build_info{job="leaderboard-node"}) < count(raft_is_leader{job="leaderboard-node"})
+        for: 1h
+        labels: { severity: ticket }
+        annotations:
+          summary: The nodes run different versions
+          action: Finish the upgrade. `leaderboard status` shows the version of each node.
+
+      # Damage that a node finds at its start is counted before the first scrape, so it is no increase.
       - alert: LeaderboardDiskDamaged
-        expr: increase(wal_damages_total[1h]) > 0
+        expr: >
+          increase(wal_damages_total[1h]) > 0
+          or wal_damages_total > 0 and on (job, instance) time() - process_start_time_seconds < 3600
         labels: { severity: ticket }
         annotations:
           summary: The disk of {{ $labels.instance }} has damaged stored data

@@ -19,6 +19,7 @@ mod reference;
 mod run;
 mod shell;
 mod transcript;
+mod trouble;
 
 /// If this variable is set, the test corrects the pages instead of checking them. Golden scripts
 /// use the same one.
@@ -63,6 +64,8 @@ pub(crate) fn trials() -> Vec<Trial> {
         Trial::test("docs::all_commands_are_described", || Ok(reference::check()?)),
         Trial::test("docs::what_is_watched_is_there", || Ok(monitoring::check()?)),
     ];
+    trials.extend(trouble::trials());
+    trials.push(monitoring::alerts_fire());
     let lacks_curl = !must_not_skip() && !knows_json("curl");
     if lacks_curl {
         eprintln!(

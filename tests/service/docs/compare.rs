@@ -28,6 +28,8 @@ static VARIES: LazyLock<Vec<(Regex, &str)>> = LazyLock::new(|| {
         // The ends of the lines of `status` and `members list`.
         (r"(leader  |follower)( +\d+){7} +[0-9a-f]{12} +\S+$", "STATE"),
         (r"(yes)? +(127\S+ +127\S+) +\d+ +\d+ +yes$", " $2 HEALTHY"),
+        // The commit of the program.
+        (r"(\.\d+)\+\w+$", "$1+COMMIT"),
         // Digests, keys and times.
         (r"[0-9a-f]{12,}", "HEX"),
         (r"\d{4}-\d\d-\d\d(T[\d:.]+Z)?|\d{4}-W\d\d", "TIME"),

@@ -3,8 +3,10 @@
 
 use std::collections::BTreeSet;
 use std::fs::read_to_string;
+use std::process::Command;
 use std::time::{Duration, Instant};
 
+use libtest_mimic::Trial;
 use regex::Regex;
 use serde_json::Value;
 use yaml_rust2::{Yaml, YamlLoader};
@@ -14,7 +16,7 @@ use crate::real::Result;
 use crate::real::client::{Client, Vote};
 use crate::real::cluster::Cluster;
 
-const ALERTS: &str = "docs/files/leaderboard-alerts.yml";
+pub(super) const ALERTS: &str = "docs/files/leaderboard-alerts.yml";
 const DASHBOARD: &str = "docs/files/leaderboard-dashboard.json";
 
 /// Prometheus itself provides the first one. The others need TLS, and
@@ -64,6 +66,18 @@ pub(crate) fn check() -> Result<()> {
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
     })
+}
+
+/// Runs the alerts on made-up metrics. Ignored without `promtool`, which comes with Prometheus.
+pub(crate) fn alerts_fire() -> Trial {
+    let promtool = || Command::new("promtool");
+    let trial = Trial::test("docs::alerts_with_their_faults_fire", move || {
+        let cases = root().join("tests/service/docs/alerts.yml");
+        let output = promtool().args(["test", "rules"]).arg(cases).output()?;
+        let said = String::from_utf8([output.stdout, output.stderr].concat())?;
+        if output.status.success() { Ok(()) } else { Err(said.into()) }
+    });
+    trial.with_ignored_flag(promtool().arg("--version").output().is_err())
 }
 
 /// The expressions of the alerts.

@@ -475,7 +475,7 @@ fn spawn(under: &[String], arguments: &[String], log: &Path) -> Result<Child> {
 }
 
 /// Free addresses. All are bound at once, so that they differ, then released.
-fn free_addresses(count: usize) -> Result<Vec<SocketAddr>> {
+pub(crate) fn free_addresses(count: usize) -> Result<Vec<SocketAddr>> {
     let ip = own_ip();
     let taken = (0..count).map(|_| TcpListener::bind((ip, 0)));
     let taken = taken.collect::<std::io::Result<Vec<_>>>()?;

@@ -1,0 +1,156 @@
+//! Real nodes in this process, with a proxy on each link, so that a test can harm single links and
+//! hold a node's state.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+
+use leaderboard_app::node::{Node, NodeSettings};
+use raft_grpc::{NodeConfig, NodeId};
+use serde_json::{Value, json};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::watch;
+
+use super::run;
+use crate::real::Result;
+use crate::real::client::Client;
+use crate::real::cluster::free_addresses;
+
+/// What happens to the packets of a link.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Wire {
+    Sound,
+    Cut,
+    /// A connection is blocked from its first large packet on, as by a wrong MTU.
+    Narrow,
+}
+
+pub(super) struct Lab {
+    pub(super) nodes: BTreeMap<u64, Node>,
+    pub(super) settings: BTreeMap<u64, NodeSettings>,
+    wires: BTreeMap<(u64, u64), watch::Sender<Wire>>,
+}
+
+impl Lab {
+    /// Starts a cluster of this size, and waits until `status` finds it healthy.
+    pub(super) async fn start(keep: &Path, size: u64) -> Result<Self> {
+        let free = free_addresses(2 * usize::try_from(size)?)?;
+        let addresses: BTreeMap<u64, &[SocketAddr]> = (1..).zip(free.chunks(2)).collect();
+        let id = |number| NodeId::new(number).ok_or("no id");
+        let (mut settings, mut wires) = (BTreeMap::new(), BTreeMap::new());
+        for (&from, own) in &addresses {
+            let mut peers = BTreeMap::from([(id(from)?, own[0].to_string())]);
+            for (&to, other) in addresses.iter().filter(|(to, _)| **to != from) {
+                let listener = TcpListener::bind("127.0.0.1:0").await?;
+                peers.insert(id(to)?, listener.local_addr()?.to_string());
+                let (wire, state) = watch::channel(Wire::Sound);
+                tokio::spawn(proxy(listener, other[0], state));
+                wires.insert((from, to), wire);
+            }
+            let directory = keep.join(format!("node-{from}"));
+            let raft = NodeConfig::new("lab", id(from)?, directory, own[0], peers);
+            settings.insert(from, NodeSettings::new(raft, own[1]));
+        }
+        let mut lab = Self { nodes: BTreeMap::new(), settings, wires };
+        for number in 1..=size {
+            lab.restart(number).await?;
+        }
+        lab.succeed(&["status", "--wait", "30s"]).await?;
+        Ok(lab)
+    }
+
+    /// Runs a command at all nodes, and returns its output.
+    pub(super) async fn succeed(&self, words: &[&str]) -> Result<String> {
+        let all: Vec<_> = self.nodes.values().map(Node::http_address).collect();
+        let (succeeds, said) = run(words, &all).await?;
+        if succeeds { Ok(said) } else { Err(format!("{words:?}: {said}").into()) }
+    }
+
+    pub(super) fn at(&self, number: u64) -> SocketAddr {
+        self.settings[&number].http
+    }
+
+    pub(super) fn directory(&self, number: u64) -> PathBuf {
+        self.settings[&number].raft.data_dir.clone()
+    }
+
+    /// The leader of three nodes, then its followers.
+    pub(super) fn roles(&self) -> Result<[u64; 3]> {
+        let leader = self.nodes.values().find_map(|node| node.raft().leader());
+        let leader = leader.ok_or("no leader")?.get();
+        Ok([leader, leader % 3 + 1, (leader + 1) % 3 + 1])
+    }
+
+    pub(super) async fn stop(&mut self, number: u64) -> Result<()> {
+        Ok(self.nodes.remove(&number).ok_or("it does not run")?.stop().await?)
+    }
+
+    pub(super) async fn restart(&mut self, number: u64) -> Result<()> {
+        self.nodes.insert(number, Node::start(self.settings[&number].clone()).await?);
+        Ok(())
+    }
+
+    pub(super) fn set(&self, from: u64, to: u64, wire: Wire) {
+        self.wires[&(from, to)].send_replace(wire);
+    }
+
+    /// Sends a write that needs large packets, and does not wait for its answer.
+    pub(super) fn write_much(&self, number: u64) {
+        let at = self.at(number);
+        let score = |number| json!({ "player": format!("{number:050}"), "score": 1 });
+        let body = json!({ "scores": (0..100).map(score).collect::<Value>() });
+        tokio::spawn(async move {
+            let path = "/v1/boards/default/scores";
+            let _ = Client::new().write(at, "POST", path, "much", &body).await;
+        });
+    }
+
+    pub(super) async fn end(self) -> Result<()> {
+        for node in self.nodes.values() {
+            node.raft().shutdown().await;
+        }
+        Ok(())
+    }
+}
+
+async fn proxy(listener: TcpListener, target: SocketAddr, wire: watch::Receiver<Wire>) {
+    while let Ok((mut from, _)) = listener.accept().await {
+        let (wire, mut cut) = (wire.clone(), wire.clone());
+        tokio::spawn(async move {
+            let Ok(mut to) = TcpStream::connect(target).await else { return };
+            let _ = (from.set_nodelay(true), to.set_nodelay(true));
+            let ((mut requests, mut back), (mut replies, mut forth)) = (from.split(), to.split());
+            let forward = async {
+                let mut packet = vec![0; 1 << 16];
+                while let Ok(length @ 1..) = requests.read(&mut packet).await {
+                    if length > 4000 && *wire.borrow() == Wire::Narrow {
+                        std::future::pending::<()>().await;
+                    }
+                    let _ = forth.write_all(&packet[..length]).await;
+                }
+            };
+            tokio::select! {
+                biased;
+                _ = cut.wait_for(|wire| *wire == Wire::Cut) => {}
+                () = forward => {}
+                _ = tokio::io::copy(&mut replies, &mut back) => {}
+            }
+        });
+    }
+}
+
+/// The address of a server that gives this answer to every request.
+pub(super) async fn pretend(answer: &Value) -> Result<SocketAddr> {
+    let (listener, body) = (TcpListener::bind("127.0.0.1:0").await?, answer.to_string());
+    let address = listener.local_addr()?;
+    let answer = format!("HTTP/1.1 200 OK\r\ncontent-length: {}\r\n\r\n{body}", body.len());
+    tokio::spawn(async move {
+        while let Ok((mut client, _)) = listener.accept().await {
+            if client.read(&mut [0; 4096]).await.is_ok() {
+                let _ = client.write_all(answer.as_bytes()).await;
+            }
+        }
+    });
+    Ok(address)
+}
