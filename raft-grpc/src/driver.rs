@@ -181,7 +181,7 @@ impl Driver {
             orders,
         } = turn;
         self.join_if_added()?;
-        self.state.full_disk.observe(&self.wal);
+        self.state.full_disk.observe(&self.wal, self.apply.lacks_room());
         let is_written = !completions.is_empty();
         for completion in completions.drain(..) {
             match completion {

@@ -1,11 +1,12 @@
 //! All errors of this crate, and what each means for the caller.
 
 use std::net::SocketAddr;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::PathBuf;
 
 use followed_files::FileError;
 use raft_core::{GroupId, LogPosition, NodeId};
-use raft_state_machine::RestoreError;
+use raft_state_machine::{NoRoom, RestoreError};
 use raft_wal::WalError;
 
 /// Why a proposal failed. The two variants differ in whether a retry is safe.
@@ -42,9 +43,9 @@ pub enum NotApplied {
     /// A queue is full. Try again later, with fewer requests at a time.
     #[error("the cluster is overloaded; try again later")]
     Busy,
-    /// The disk of the leader is full, and no other node could take over. Reads still work; writes
-    /// resume automatically when there is space.
-    #[error("the disk of the leader's log is full; make room there, then writes go on")]
+    /// The disk of the leader is full, and no other node could take over: that of its log, or of its
+    /// [state machine](crate::NoRoom). Writes resume automatically when there is space.
+    #[error("the disk of the leader is full; make room there, then writes go on")]
     DiskFull,
     /// The leader that accepted the command lost its leadership, and the next leader replaced the
     /// command's entry.
@@ -210,6 +211,9 @@ pub enum StartError {
     /// The system cannot start a thread.
     #[error("cannot start a thread: {0}")]
     Thread(#[source] std::io::Error),
+    /// The state machine [panicked](Fatal::Panicked).
+    #[error(transparent)]
+    Panicked(Fatal),
 }
 
 impl From<raft_core::StartError> for StartError {
@@ -222,6 +226,15 @@ impl From<raft_core::StartError> for StartError {
 }
 
 impl StartError {
+    /// The error for a failure of the state machine during a start.
+    pub(crate) fn of_machine(fatal: Fatal) -> Self {
+        match fatal {
+            Fatal::State(error) => Self::State(error),
+            Fatal::Panicked { .. } => Self::Panicked(fatal),
+            other => Self::Snapshot(other),
+        }
+    }
+
     /// Whether the start was refused to protect data: the directory belongs to another node or
     /// cluster, the directory is in use, or the log is damaged. Nothing was changed. A program
     /// should exit with code 3.
@@ -236,6 +249,7 @@ impl StartError {
             | Self::Listen { .. }
             | Self::Backup(_)
             | Self::GroupRuns(_)
+            | Self::Panicked(_)
             | Self::Thread(_) => false,
         }
     }
@@ -254,6 +268,7 @@ impl StartError {
             | Self::Listen { .. }
             | Self::Backup(_)
             | Self::GroupRuns(_)
+            | Self::Panicked(_)
             | Self::Thread(_) => false,
         }
     }
@@ -275,6 +290,16 @@ pub enum Fatal {
     /// The state machine panicked while it applied an entry. The panic message is on stderr.
     #[error("the state machine panicked; so will every node that applies the same entry")]
     StateMachinePanicked,
+    /// The state machine panicked, but not in [`apply`](crate::StateMachine::apply), so other nodes
+    /// need not.
+    #[error("the state machine panicked in {during}: {message}")]
+    #[non_exhaustive]
+    Panicked {
+        /// What it was doing, for people to read.
+        during: &'static str,
+        /// The message of the panic.
+        message: String,
+    },
     /// This node has bootstrapped a cluster, or was restored, but its peers have a cluster in which
     /// its number belongs to another data directory. A program should exit with code 3.
     #[error(
@@ -327,4 +352,29 @@ pub enum Fatal {
     /// The task that owns the node panicked: a bug in this library.
     #[error("the task that owns the node panicked: a bug, please report it")]
     Bug,
+}
+
+impl Fatal {
+    /// Whether the state machine has only found its disk full, and may be asked again.
+    pub(crate) fn is_no_room(&self) -> bool {
+        matches!(self, Self::State(error) if is_no_room(error))
+    }
+}
+
+/// Whether this error is [`NoRoom`], or wraps it.
+pub(crate) fn is_no_room(error: &(dyn std::error::Error + 'static)) -> bool {
+    // The `source` of an `io::Error` skips the error that it wraps.
+    let wrapped = error.downcast_ref::<std::io::Error>().and_then(std::io::Error::get_ref);
+    error.is::<NoRoom>()
+        || wrapped.is_some_and(|wrapped| is_no_room(wrapped))
+        || error.source().is_some_and(is_no_room)
+}
+
+/// Runs code of the state machine, and turns its panic into an error that says where it was.
+pub(crate) fn catching<T>(during: &'static str, work: impl FnOnce() -> T) -> Result<T, Fatal> {
+    catch_unwind(AssertUnwindSafe(work)).map_err(|panic| {
+        let text = panic.downcast_ref::<&str>().copied();
+        let message = text.or(panic.downcast_ref::<String>().map(String::as_str));
+        Fatal::Panicked { during, message: message.unwrap_or("no message").to_owned() }
+    })
 }

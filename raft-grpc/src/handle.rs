@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::ops::Deref;
-use std::sync::{Arc, RwLockReadGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -25,7 +25,8 @@ use crate::links::handshake::Identity;
 use crate::missing_log::MissingLog;
 use crate::orders::{Done, Edit, LeaderOrder, OrderError, Orders};
 use crate::requests::{Requests, to_leader};
-use crate::state_lock::StateLock;
+use crate::rescue::Backup;
+use crate::state_lock::{Reading, StateLock};
 use crate::status::NodeStatus;
 use crate::telemetry::events::{Events, NodeEvent, Readers};
 
@@ -95,7 +96,7 @@ impl<S: StateMachine> std::fmt::Debug for RaftHandle<S> {
 /// entry between the two, the second read times out, or deadlocks if it is
 /// [`read_stale`](RaftHandle::read_stale).
 pub struct ReadGuard<'a, S: StateMachine> {
-    machine: RwLockReadGuard<'a, Machine<S>>,
+    machine: Reading<'a, Machine<S>>,
 }
 
 impl<S: StateMachine> ReadGuard<'_, S> {
@@ -187,10 +188,9 @@ impl<S: StateMachine> RaftHandle<S> {
 
     async fn state_before(&self, deadline: Instant) -> Result<ReadGuard<'_, S>, ReadError> {
         let lock = &self.shared.machine;
-        let checked = |machine| match lock.is_poisoned() {
-            // The state machine panicked while it applied an entry; the node is about to stop.
-            true => Err(ReadError::ShuttingDown),
-            false => Ok(ReadGuard { machine }),
+        let checked = |machine| match lock.is_intact(&machine) {
+            true => Ok(ReadGuard { machine }),
+            false => Err(ReadError::ShuttingDown),
         };
         if let Some(machine) = lock.try_read() {
             return checked(machine);
@@ -224,9 +224,35 @@ impl<S: StateMachine> RaftHandle<S> {
     /// Returns read access to the local state, however old the state is. **Blocks the thread** while
     /// a batch is applied, so async code uses [`read`](Self::read) with [`Consistency::Stale`]: a
     /// blocked worker of the runtime delays heartbeats.
+    ///
+    /// # Panics
+    /// After [`take_state`](Self::take_state), any use of the guard panics.
     #[must_use]
     pub fn read_stale(&self) -> ReadGuard<'_, S> {
         ReadGuard { machine: self.shared.machine.blocking_read() }
+    }
+
+    /// Captures the state in a linearizable read, with all that
+    /// [`restore_backup`](crate::restore_backup) needs. Writes wait only for
+    /// [`StateMachine::snapshot`].
+    ///
+    /// # Errors
+    /// The same as for [`read`](Self::read).
+    ///
+    /// # Panics
+    /// If [`StateMachine::snapshot`] does.
+    pub async fn backup(&self) -> Result<Backup, ReadError> {
+        let deadline = deadline_in(self.shared.request_timeout);
+        drop(self.read(Consistency::Linearizable).await?);
+        let (lock, cluster) = (Arc::clone(&self.shared.machine), self.status().cluster);
+        let capture = tokio::task::spawn_blocking(move || {
+            let machine = Some(lock.blocking_read()).filter(|it| lock.is_intact(it))?;
+            let Machine { state, applied, latest } = &*machine;
+            let state = state.snapshot();
+            Some(Backup { cluster, position: *applied, timestamp: *latest, state, lost: None })
+        });
+        let captured = timeout_at(deadline, capture).await.map_err(|_| ReadError::Timeout)?;
+        unless_cancelled(captured).ok_or(ReadError::ShuttingDown)
     }
 
     /// `Some` once a file of this node's log, or its directory, was deleted, moved or replaced. The
@@ -427,6 +453,26 @@ impl<S: StateMachine> RaftHandle<S> {
         self.shared.draining.cancel();
         self.shared.stopped.cancelled().await;
     }
+
+    /// [Stops](Self::shutdown) the node and gives the state machine back, which otherwise lives, and
+    /// keeps its files open, as long as any handle does. Waits for all [`ReadGuard`]s. Later reads
+    /// fail with [`ReadError::ShuttingDown`].
+    ///
+    /// `None` if another call takes it, or if it hangs and the node has stopped without it.
+    pub async fn take_state(&self) -> Option<S> {
+        self.shutdown().await;
+        if self.shared.applied.has_changed().is_ok() {
+            return None; // The apply thread has not ended.
+        }
+        let lock = Arc::clone(&self.shared.machine);
+        let take = move || lock.take().map(|machine| machine.state);
+        unless_cancelled(tokio::task::spawn_blocking(take).await)
+    }
+}
+
+/// The result of a blocking task. Passes its panic on.
+fn unless_cancelled<T>(ended: Result<Option<T>, tokio::task::JoinError>) -> Option<T> {
+    ended.unwrap_or_else(|error| std::panic::resume_unwind(error.try_into_panic().ok()?))
 }
 
 /// The deadline after `timeout`, which is capped at a year so that the sum cannot overflow.

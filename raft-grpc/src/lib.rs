@@ -161,7 +161,7 @@ pub use raft_core::{
     Timestamp, TransferRefusal, VoteRefusal,
 };
 pub use raft_state_machine::{
-    AppliedEntry, Capture, RESPONSE_BYTES_MAX, RestoreError, StateMachine, SyncState,
+    AppliedEntry, Capture, NoRoom, RESPONSE_BYTES_MAX, RestoreError, StateMachine, SyncState,
 };
 pub use raft_wal::inspect::Inspector;
 pub use raft_wal::{OpenError, SharedDiskStats, Space, WalError, WalStats};

@@ -21,7 +21,7 @@ use crate::driver::apply::{Applier, ApplyQueue, Machine};
 use crate::driver::snapshots::Snapshots;
 use crate::driver::{Bootstrap, Driver, DriverState, EventLogger, Watchdog};
 use crate::error::ConfigError;
-use crate::error::{Fatal, StartError};
+use crate::error::{Fatal, StartError, catching};
 use crate::groups::dispatch::GroupEndpoint;
 use crate::handle::{RaftHandle, Shared};
 use crate::inbox::news::NewsSender;
@@ -335,8 +335,7 @@ impl<S: StateMachine> Stages<S> {
         news: &NewsSender,
     ) -> Result<Self, StartError> {
         let base = snapshot.as_ref().map_or(LogIndex(0), Snapshot::index);
-        let machine = from_snapshot(machine, store.clone(), snapshot).await?;
-        let can_sync = machine.state.sync().is_some();
+        let (machine, can_sync) = from_snapshot(machine, store.clone(), snapshot).await?;
         let machine = Arc::new(StateLock::new(machine));
         let (id, pace) = (config.id, config.snapshot_bytes_per_second_max);
         let applier = Applier {
@@ -372,19 +371,20 @@ pub(crate) fn introduce(
 }
 
 /// Restores the state machine from the snapshot that the node starts from, if there is one and the
-/// state machine does not have it on its own disk.
+/// state machine does not have it on its own disk. Also returns whether it can sync.
 async fn from_snapshot<S: StateMachine>(
     state: S,
     store: SnapshotStore,
     snapshot: Option<Snapshot>,
-) -> Result<Machine<S>, StartError> {
-    let start = move || Machine::start(state, &store, snapshot.as_ref());
+) -> Result<(Machine<S>, bool), StartError> {
+    let start = move || {
+        let machine = Machine::start(state, &store, snapshot.as_ref())?;
+        let can_sync = catching("sync", || machine.state.sync().is_some())?;
+        Ok((machine, can_sync))
+    };
     let started = tokio::task::spawn_blocking(start).await;
     let started = started.map_err(|error| StartError::Thread(std::io::Error::other(error)))?;
-    started.map_err(|fatal| match fatal {
-        Fatal::State(error) => StartError::State(error),
-        other => StartError::Snapshot(other),
-    })
+    started.map_err(StartError::of_machine)
 }
 
 fn newest(configurations: &[(LogIndex, Membership)]) -> &Membership {

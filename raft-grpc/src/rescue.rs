@@ -76,7 +76,7 @@ pub fn rescue_backup<S: StateMachine>(
     let (last, latest) =
         entries.last().map_or((base.position, base.timestamp), |it| (it.position(), it.timestamp));
     let machine = Machine::start(machine, &snapshots, snapshot.as_ref())?;
-    let Machine { state, applied: position } = machine.replay(entries)?;
+    let Machine { state, applied: position, .. } = machine.replay(entries)?;
     // The files of the state machine may be ahead of the log, and have no timestamps.
     let timestamp = if position > last { latest.max(wall_clock()) } else { latest };
     let capture = state.snapshot();

@@ -15,7 +15,7 @@ use raft_state_machine::{Capture, StateMachine, SyncState};
 use raft_wal::{OpenError, Opened};
 
 use crate::clock::wall_clock;
-use crate::error::{Fatal, StartError};
+use crate::error::{Fatal, StartError, catching};
 
 /// The content of the file. The node stores no state that consists of these bytes.
 pub(crate) const MARKER: &[u8] = b"raft-grpc: the state is on the disk of the state machine\n";
@@ -34,15 +34,16 @@ pub(crate) struct Captured {
 }
 
 impl Captured {
-    pub(crate) fn of<S: StateMachine>(state: &S) -> Self {
-        Self { copy: state.snapshot(), sync: state.sync() }
+    pub(crate) fn of<S: StateMachine>(state: &S) -> Result<Self, Fatal> {
+        let copy = catching("snapshot", || state.snapshot())?;
+        Ok(Self { copy, sync: catching("sync", || state.sync())? })
     }
 
     /// Makes the state durable as of `index` if the state machine can do that, and returns what to
     /// write, and whether that is the state: it is if a copy is `wanted` or necessary.
-    pub(crate) fn sync(self, index: LogIndex, wanted: bool) -> io::Result<(Capture, bool)> {
+    pub(crate) fn sync(self, index: LogIndex, wanted: bool) -> Result<(Capture, bool), Fatal> {
         let Some(sync) = self.sync else { return Ok((self.copy, true)) };
-        let saved = sync()?;
+        let saved = catching("sync", sync)?.map_err(Fatal::State)?;
         if wanted || saved.index < index {
             return Ok((self.copy, true));
         }
@@ -77,13 +78,14 @@ impl SavedState {
         accept_data_loss: bool,
     ) -> Result<(S, Self), StartError> {
         let read = tokio::task::spawn_blocking(move || {
-            let position = state.saved();
-            let cluster = state.saved_cluster().map_err(StartError::State)?;
+            let position = catching("saved", || state.try_saved())?.map_err(Fatal::State)?;
+            let cluster = saved_cluster(&state)?;
             let may_replace = accept_data_loss && position != LogPosition::ZERO;
-            let replacement = may_replace.then(|| Captured::of(&state));
+            let replacement = may_replace.then(|| Captured::of(&state)).transpose()?;
             Ok((state, Self { position, cluster, replacement }))
         });
-        read.await.map_err(|error| StartError::Thread(io::Error::other(error)))?
+        let read = read.await.map_err(|error| StartError::Thread(io::Error::other(error)))?;
+        read.map_err(StartError::of_machine)
     }
 
     /// Opens the log of `node`, so that it can continue this state. `host` is the id of its directory
@@ -163,6 +165,10 @@ fn is_only_voter(members: &Membership, node: NodeId) -> bool {
     members.voters() == [node] && !members.is_joint()
 }
 
+pub(crate) fn saved_cluster<S: StateMachine>(state: &S) -> Result<Option<DirectoryId>, Fatal> {
+    catching("saved_cluster", || state.saved_cluster())?.map_err(Fatal::State)
+}
+
 /// Refuses files that have `saved` another id than that of the log. Files without one are adopted.
 pub(crate) fn check_cluster(
     saved: Option<DirectoryId>,
@@ -178,9 +184,10 @@ pub(crate) fn check_cluster(
 }
 
 fn store_snapshot(log: &Opened, base: LogBase, state: Captured) -> Result<(), StartError> {
-    let (capture, _) = state.sync(base.position.index, false).map_err(StartError::State)?;
+    let (capture, _) = state.sync(base.position.index, false).map_err(StartError::of_machine)?;
     let mut writer = log.wal.snapshots().create(base).map_err(OpenError::from)?;
-    capture.write(&mut writer).map_err(StartError::State)?;
+    let written = catching("its capture", || capture.write(&mut writer));
+    written.map_err(StartError::of_machine)?.map_err(StartError::State)?;
     writer.finish().map_err(OpenError::from)?;
     Ok(())
 }

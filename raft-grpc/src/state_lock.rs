@@ -5,6 +5,7 @@
 //! longer polled would stop the apply thread for ever.
 
 use std::ops::{Deref, DerefMut};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{
     Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard, TryLockError,
     TryLockResult, mpsc,
@@ -21,7 +22,10 @@ const READERS_TURN_MAX: Duration = Duration::from_millis(100);
 
 /// A readers-writer lock for a single writer, in which neither side starves.
 pub(crate) struct StateLock<T> {
-    value: RwLock<T>,
+    /// `None` once it is taken.
+    value: RwLock<Option<T>>,
+    /// The writer has left the value half changed.
+    is_broken: AtomicBool,
     released: Notify,
     turns: Mutex<Turns>,
 }
@@ -33,11 +37,32 @@ struct Turns {
     writer_since: Option<Instant>,
 }
 
+const TAKEN: &str = "the state machine must not be used after `take_state`";
+
+/// Read access.
+pub(crate) struct Reading<'a, T>(RwLockReadGuard<'a, Option<T>>);
+
+impl<T> Deref for Reading<'_, T> {
+    type Target = T;
+
+    fn deref(&self) -> &T {
+        self.0.as_ref().expect(TAKEN)
+    }
+}
+
 /// Write access. Wakes the waiting readers when it is dropped, also by a panic.
 pub(crate) struct Writing<'a, T> {
-    value: RwLockWriteGuard<'a, T>,
+    value: RwLockWriteGuard<'a, Option<T>>,
     /// After `value`, so that the lock is free when they wake.
     _wake: Wake<'a>,
+    is_broken: &'a AtomicBool,
+}
+
+impl<T> Writing<'_, T> {
+    /// Notes that the value is half changed.
+    pub(crate) fn fail(self) {
+        self.is_broken.store(true, Ordering::Relaxed);
+    }
 }
 
 struct Wake<'a>(&'a Notify);
@@ -52,32 +77,42 @@ impl<T> Deref for Writing<'_, T> {
     type Target = T;
 
     fn deref(&self) -> &T {
-        &self.value
+        self.value.as_ref().expect(TAKEN)
     }
 }
 
 impl<T> DerefMut for Writing<'_, T> {
     fn deref_mut(&mut self) -> &mut T {
-        &mut self.value
+        self.value.as_mut().expect(TAKEN)
     }
 }
 
 impl<T> StateLock<T> {
     pub(crate) fn new(value: T) -> Self {
-        Self { value: RwLock::new(value), released: Notify::new(), turns: Mutex::default() }
+        Self {
+            value: RwLock::new(Some(value)),
+            is_broken: AtomicBool::new(false),
+            released: Notify::new(),
+            turns: Mutex::default(),
+        }
     }
 
     pub(crate) fn into_inner(self) -> T {
-        self.value.into_inner().unwrap_or_else(PoisonError::into_inner)
+        self.take().expect(TAKEN)
     }
 
-    /// Whether the writer has panicked.
-    pub(crate) fn is_poisoned(&self) -> bool {
-        self.value.is_poisoned()
+    /// Takes the value for good. Blocks.
+    pub(crate) fn take(&self) -> Option<T> {
+        self.blocking_write().value.take()
+    }
+
+    /// Whether the value is still there, and no writer has panicked or failed.
+    pub(crate) fn is_intact(&self, value: &Reading<'_, T>) -> bool {
+        value.0.is_some() && !self.value.is_poisoned() && !self.is_broken.load(Ordering::Relaxed)
     }
 
     /// Waits until no writer has the lock or waits for it.
-    pub(crate) async fn read(&self) -> RwLockReadGuard<'_, T> {
+    pub(crate) async fn read(&self) -> Reading<'_, T> {
         loop {
             let released = self.released.notified();
             let _place = self.turns().waiting.get_or_insert_with(mpsc::channel).0.clone();
@@ -91,23 +126,23 @@ impl<T> StateLock<T> {
         }
     }
 
-    pub(crate) fn try_read(&self) -> Option<RwLockReadGuard<'_, T>> {
-        unless_taken(self.value.try_read())
+    pub(crate) fn try_read(&self) -> Option<Reading<'_, T>> {
+        unless_locked(self.value.try_read()).map(Reading)
     }
 
-    pub(crate) fn blocking_read(&self) -> RwLockReadGuard<'_, T> {
-        self.value.read().unwrap_or_else(PoisonError::into_inner)
+    pub(crate) fn blocking_read(&self) -> Reading<'_, T> {
+        Reading(self.value.read().unwrap_or_else(PoisonError::into_inner))
     }
 
     pub(crate) fn try_write(&self) -> Option<Writing<'_, T>> {
-        let value = unless_taken(self.value.try_write())?;
-        Some(Writing { value, _wake: Wake(&self.released) })
+        let value = unless_locked(self.value.try_write())?;
+        Some(Writing { value, _wake: Wake(&self.released), is_broken: &self.is_broken })
     }
 
     pub(crate) fn blocking_write(&self) -> Writing<'_, T> {
         self.let_readers_in();
         let value = self.value.write().unwrap_or_else(PoisonError::into_inner);
-        Writing { value, _wake: Wake(&self.released) }
+        Writing { value, _wake: Wake(&self.released), is_broken: &self.is_broken }
     }
 
     /// A writer with a backlog takes the lock again long before a woken task runs.
@@ -125,7 +160,7 @@ impl<T> StateLock<T> {
     }
 }
 
-fn unless_taken<G>(attempt: TryLockResult<G>) -> Option<G> {
+fn unless_locked<G>(attempt: TryLockResult<G>) -> Option<G> {
     match attempt {
         Ok(guard) => Some(guard),
         Err(TryLockError::Poisoned(poisoned)) => Some(poisoned.into_inner()),

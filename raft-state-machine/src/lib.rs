@@ -34,6 +34,16 @@ pub trait StateMachine: Send + Sync + Sized + 'static {
     /// the cluster.
     fn apply(&mut self, entry: &AppliedEntry) -> Bytes;
 
+    /// [`apply`](StateMachine::apply) for a state machine whose database can fail. The node calls only
+    /// this method, so if you implement it, `apply` can unwrap its result.
+    ///
+    /// # Errors
+    /// If this node's database fails, never for an invalid command. No command of the batch is
+    /// answered. The node stops (`Fatal::State`), unless the error is [`NoRoom`]; no entry is lost.
+    fn try_apply(&mut self, entry: &AppliedEntry) -> io::Result<Bytes> {
+        Ok(self.apply(entry))
+    }
+
     /// Whether this version of the program knows this kind of command, valid or not. Later versions
     /// must know every command that this version knows.
     ///
@@ -77,7 +87,8 @@ pub trait StateMachine: Send + Sync + Sized + 'static {
     /// meanwhile, so it should not sync the disk each time: the log is durable.
     ///
     /// # Errors
-    /// If the state cannot be saved. The node then stops (`Fatal::State`); no entry is lost.
+    /// If the state cannot be saved. The node then stops (`Fatal::State`), unless the error is
+    /// [`NoRoom`]; no entry is lost.
     fn end_batch(&mut self, applied: LogPosition) -> io::Result<()> {
         let _ = applied;
         Ok(())
@@ -89,7 +100,7 @@ pub trait StateMachine: Send + Sync + Sized + 'static {
     ///
     /// Return a function that makes everything durable that was applied up to now, and returns what
     /// [`saved`](StateMachine::saved) returns after a crash. It runs on its own thread, while the
-    /// node applies further commands. If it fails, the node stops.
+    /// node applies further commands. If it fails other than with [`NoRoom`], the node stops.
     ///
     /// Once a node has deleted a part of the log in this way, it needs the files of the state machine
     /// to start, and no version without this function can use its directory.
@@ -103,8 +114,21 @@ pub trait StateMachine: Send + Sync + Sized + 'static {
     /// A start restores a snapshot only if it is newer, and applies only later entries, so it takes
     /// as long as the state machine needs to open its files. Delete them together with the data
     /// directory of the node: they belong to its log.
+    ///
+    /// No batch ends after a [restore](StateMachine::restore) until the next entry comes. Until then
+    /// this must be the position that the snapshot itself has stored, or zero, which makes the next
+    /// start restore it again; never the position from before the restore.
     fn saved(&self) -> LogPosition {
         LogPosition::ZERO
+    }
+
+    /// [`saved`](StateMachine::saved) for a state machine whose database can fail. The node calls only
+    /// this method.
+    ///
+    /// # Errors
+    /// If the files cannot be read. The node then does not start (`StartError::State`).
+    fn try_saved(&self) -> io::Result<LogPosition> {
+        Ok(self.saved())
     }
 
     /// Stores the id of the cluster in the state machine's own files, for
@@ -116,7 +140,7 @@ pub trait StateMachine: Send + Sync + Sized + 'static {
     /// backup starts a cluster with another one. By default nothing is stored.
     ///
     /// # Errors
-    /// If the id cannot be saved. The node then stops (`Fatal::State`).
+    /// If the id cannot be saved. The node then stops (`Fatal::State`), unless the error is [`NoRoom`].
     fn save_cluster(&mut self, cluster: DirectoryId) -> io::Result<()> {
         let _ = cluster;
         Ok(())
@@ -137,8 +161,34 @@ pub trait StateMachine: Send + Sync + Sized + 'static {
     ///
     /// # Errors
     /// If these are not the bytes of a snapshot. Checksums detect damage on disk earlier, so the
-    /// node assumes a bug or a snapshot of an unknown version, and stops.
+    /// node assumes a bug or a snapshot of an unknown version, and stops. After [`NoRoom`] it tries
+    /// again.
     fn restore(&self, snapshot: &mut dyn io::Read) -> Result<Self, RestoreError>;
+}
+
+/// The error of a state machine whose disk is full, and which **has undone** what failed: the whole
+/// current batch, or the restore. Return it with `NoRoom::default().into()`.
+///
+/// The node goes on: it serves reads of the state as it is, refuses proposals
+/// (`NotApplied::DiskFull`), offers its leadership to another node, and tries again until there is
+/// room. A plain [`io::ErrorKind::StorageFull`] stops the node, because it does not say that the
+/// state is still intact.
+#[derive(Clone, Copy, Debug, Default)]
+#[non_exhaustive]
+pub struct NoRoom;
+
+impl std::fmt::Display for NoRoom {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("their disk is full")
+    }
+}
+
+impl std::error::Error for NoRoom {}
+
+impl From<NoRoom> for io::Error {
+    fn from(error: NoRoom) -> Self {
+        Self::new(io::ErrorKind::StorageFull, error)
+    }
 }
 
 /// The function of [`StateMachine::sync`].

@@ -3,13 +3,14 @@
 //! A command begins with its kind: `P` puts a value under a key, `D` deletes a key. Both have the same
 //! effect if they are applied twice, so clients can safely repeat them.
 
+use std::fs::File;
 use std::io::{self, Read};
 use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use raft_grpc::{
-    AppliedEntry, Capture, DirectoryId, LogIndex, LogPosition, RestoreError, StateMachine,
+    AppliedEntry, Capture, DirectoryId, LogIndex, LogPosition, NoRoom, RestoreError, StateMachine,
     SyncState, Term,
 };
 use redb::{Database, Durability, ReadableTable as _, TableDefinition, WriteTransaction};
@@ -28,6 +29,9 @@ const CACHE_BYTES: usize = 256 << 20;
 const UNSYNCED_MAX: usize = 64 << 20;
 /// The size of a batch in the database, beside the commands.
 const BATCH_BYTES: usize = 16 << 10;
+
+/// What must stay free on the disk, for the pages that a change copies and for a sync.
+const RESERVE_BYTES: u64 = 16 << 20;
 
 /// The command that puts a value under a key.
 pub(crate) fn put(key: &str, value: &[u8]) -> Vec<u8> {
@@ -57,6 +61,8 @@ pub(crate) fn parse(command: &[u8]) -> Option<(&[u8], Option<&[u8]>)> {
 /// The state machine.
 pub(crate) struct Store {
     database: Arc<Database>,
+    /// The file of the database, to ask for the room on its disk.
+    file: Arc<File>,
     /// The commands of the current batch.
     batch: Vec<Bytes>,
     /// How much was written since the last sync.
@@ -69,11 +75,28 @@ impl Store {
         let begin = begin(&database)?;
         drop((begin.open_table(VALUES)?, begin.open_table(SAVED)?, begin.open_table(CLUSTER)?));
         begin.commit()?;
-        Ok(Self::of(Arc::new(database)))
+        Ok(Self {
+            database: Arc::new(database),
+            file: Arc::new(File::open(file)?),
+            batch: Vec::new(),
+            unsynced: 0,
+        })
     }
 
-    const fn of(database: Arc<Database>) -> Self {
-        Self { database, batch: Vec::new(), unsynced: 0 }
+    /// Another handle to the same database.
+    fn share(&self) -> Self {
+        let (database, file) = (Arc::clone(&self.database), Arc::clone(&self.file));
+        Self { database, file, batch: Vec::new(), unsynced: 0 }
+    }
+
+    /// After a failed write `redb` is unusable until it is opened again, so this asks before.
+    fn check_room(&self, bytes: usize) -> io::Result<()> {
+        let disk = rustix::fs::fstatvfs(&self.file)?;
+        let needed = bytes as u64 * 4 + RESERVE_BYTES;
+        if disk.f_bavail.saturating_mul(disk.f_frsize) < needed {
+            return Err(NoRoom::default().into());
+        }
+        Ok(())
     }
 
     pub(crate) fn get(&self, key: &str) -> Result<Option<Vec<u8>>, RestoreError> {
@@ -124,14 +147,16 @@ fn begin(database: &Database) -> Result<WriteTransaction, RestoreError> {
 
 impl StateMachine for Store {
     fn apply(&mut self, entry: &AppliedEntry) -> Bytes {
-        self.unsynced += entry.command.len();
         self.batch.push(entry.command.clone());
         Bytes::new()
     }
 
     fn end_batch(&mut self, applied: LogPosition) -> io::Result<()> {
+        let bytes = self.batch.iter().map(Bytes::len).sum::<usize>() + BATCH_BYTES;
+        // The node applies the batch again when there is room.
+        self.check_room(bytes).inspect_err(|_| self.batch.clear())?;
         // The log has the commands already, so most batches need no sync of their own.
-        self.unsynced += BATCH_BYTES;
+        self.unsynced += bytes;
         let is_due = self.unsynced >= UNSYNCED_MAX;
         self.save(applied, is_due).map_err(io::Error::other)?;
         self.batch.clear();
@@ -142,7 +167,7 @@ impl StateMachine for Store {
     }
 
     fn sync(&self) -> Option<SyncState> {
-        let store = Self::of(Arc::clone(&self.database));
+        let store = self.share();
         let sync = move || -> Result<_, RestoreError> {
             let saved = store.position()?;
             // An empty change syncs all earlier ones as well.
@@ -152,11 +177,12 @@ impl StateMachine for Store {
         Some(Box::new(move || sync().map_err(io::Error::other)))
     }
 
-    fn saved(&self) -> LogPosition {
-        self.position().unwrap_or(LogPosition::ZERO)
+    fn try_saved(&self) -> io::Result<LogPosition> {
+        self.position().map_err(io::Error::other)
     }
 
     fn save_cluster(&mut self, cluster: DirectoryId) -> io::Result<()> {
+        self.check_room(0)?;
         let save = || -> Result<_, RestoreError> {
             let change = begin(&self.database)?;
             change.open_table(CLUSTER)?.insert((), cluster.get())?;
@@ -208,12 +234,13 @@ impl StateMachine for Store {
             let mut values = change.open_table(VALUES)?;
             while let Some(key) = read_part(snapshot)? {
                 let value = read_part(snapshot)?.ok_or("a key without a value")?;
+                self.check_room(key.len() + value.len())?;
                 values.insert(&key[..], &value[..])?;
             }
         }
         write_position(&change, LogPosition::new(Term(term), LogIndex(index)))?;
         change.commit()?;
-        Ok(Self::of(Arc::clone(&self.database)))
+        Ok(self.share())
     }
 }
 

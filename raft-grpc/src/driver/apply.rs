@@ -10,16 +10,18 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak, mpsc};
 use std::thread::JoinHandle;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use metrics::Histogram;
-use raft_core::{DirectoryId, Entry, LogIndex, LogPosition, Node, NodeId, Payload, Snapshot};
-use raft_state_machine::{AppliedEntry, RESPONSE_BYTES_MAX, StateMachine};
+use raft_core::{
+    DirectoryId, Entry, LogIndex, LogPosition, Node, NodeId, Payload, Snapshot, Timestamp,
+};
+use raft_state_machine::{AppliedEntry, NoRoom, RESPONSE_BYTES_MAX, StateMachine};
 use raft_wal::SnapshotStore;
 use tokio::sync::watch;
 
-use crate::error::{Fatal, Unknown};
+use crate::error::{Fatal, Unknown, catching, is_no_room};
 use crate::inbox::news::{News, NewsSender};
 use crate::inbox::pending::Applied;
 use crate::inbox::pending::{Answer, Waiter};
@@ -32,11 +34,16 @@ const ENTRIES_PER_LOCK: usize = 512;
 /// The most entries that the driver applies itself in one turn.
 const QUICK_ENTRIES_MAX: usize = 256;
 
+/// The shortest and the longest pause before a state machine without room tries again.
+const NO_ROOM_PAUSES: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(2));
+
 /// The state machine and the last entry that it reflects. Both change together.
 #[derive(Debug)]
 pub(crate) struct Machine<S> {
     pub(crate) state: S,
     pub(crate) applied: LogPosition,
+    /// The timestamp of the last entry that it got, or skipped because it had it on its disk.
+    pub(crate) latest: Timestamp,
 }
 
 impl<S: StateMachine> Machine<S> {
@@ -47,20 +54,22 @@ impl<S: StateMachine> Machine<S> {
         store: &SnapshotStore,
         snapshot: Option<&Snapshot>,
     ) -> Result<Self, Fatal> {
-        let saved = state.saved();
-        let Some(snapshot) = snapshot else { return Ok(Self { state, applied: saved }) };
+        let saved = catching("saved", || state.try_saved())?.map_err(Fatal::State)?;
+        let latest = snapshot.map_or(Timestamp(0), |snapshot| snapshot.base.timestamp);
+        let Some(snapshot) = snapshot else { return Ok(Self { state, applied: saved, latest }) };
         let applied = snapshot.base.position;
         if applied.index > saved.index {
-            return Ok(Self { state: restore(&state, store, snapshot, None)?, applied });
+            return Ok(Self { state: restore(&state, store, snapshot, None)?, applied, latest });
         }
         check_log(applied, saved).map_err(Fatal::State)?;
-        Ok(Self { state, applied: saved })
+        Ok(Self { state, applied: saved, latest })
     }
 
     /// Applies those of these entries that the state does not reflect yet. Blocks.
     pub(crate) fn replay(self, entries: Vec<Entry>) -> Result<Self, Fatal> {
-        let (machine, batch) = (StateLock::new(self), Batch { entries, waiters: VecDeque::new() });
-        apply_batch(&machine, batch, &watch::Sender::default())?;
+        let (machine, mut batch) =
+            (StateLock::new(self), Batch { entries, waiters: VecDeque::new() });
+        apply_batch(&machine, &mut batch, &watch::Sender::default())?;
         Ok(machine.into_inner())
     }
 }
@@ -123,6 +132,7 @@ pub(crate) struct ApplyQueue {
     awaited: Arc<AtomicUsize>,
     /// The number of jobs that the state does not reflect yet: queued, running, skipped or failed.
     unfinished: Arc<AtomicUsize>,
+    lacks_room: Arc<AtomicBool>,
     /// Weak, so that the applier's channels close when the thread ends.
     applier: Weak<dyn ApplyQuick>,
     cluster: ClusterId,
@@ -165,6 +175,11 @@ impl ApplyQueue {
         self.send(Job::Restore(snapshot, store));
     }
 
+    /// Whether the state machine waits for room on its disk.
+    pub(crate) fn lacks_room(&self) -> bool {
+        self.lacks_room.load(Ordering::Relaxed)
+    }
+
     /// Captures the state after all pushed entries; the result arrives as [`News::Captured`].
     pub(crate) fn capture(&self) {
         self.send(Job::Capture);
@@ -187,6 +202,7 @@ impl ApplyQueue {
         let Self { jobs, thread, stopping, .. } = self;
         stopping.store(true, Ordering::Release); // Shows all of `awaited`.
         drop(jobs);
+        thread.thread().unpark();
         let _ = thread.join(); // `applied` has already reported a panic.
     }
 }
@@ -202,7 +218,7 @@ pub(crate) struct Applier<S> {
 }
 
 impl<S: StateMachine> ApplyQuick for Applier<S> {
-    fn apply_quick(&self, batch: Batch) -> Option<Job> {
+    fn apply_quick(&self, mut batch: Batch) -> Option<Job> {
         let is_quick =
             |entry: &Entry| matches!(&entry.payload, Payload::Command(it) if S::is_quick(it));
         let apply = || {
@@ -211,11 +227,12 @@ impl<S: StateMachine> ApplyQuick for Applier<S> {
                 && let Some(machine) = self.machine.try_write()
                 && batch.entries.first().is_some_and(|first| first.index > machine.applied.index)
             {
-                let (Batch { entries, mut waiters }, begin) = (batch, Instant::now());
-                let done =
-                    apply_locked(machine, &mut entries.into_iter(), &mut waiters, &self.applied);
+                let begin = Instant::now();
+                let done = apply_locked(machine, &batch.entries, &mut batch.waiters, &self.applied);
                 self.seconds.record(begin.elapsed());
-                return done.err().map(Job::Fail);
+                if !done.as_ref().is_err_and(Fatal::is_no_room) {
+                    return done.err().map(Job::Fail);
+                }
             }
             Some(Job::Apply(batch))
         };
@@ -229,14 +246,15 @@ impl<S: StateMachine> Applier<S> {
     pub(crate) fn spawn(self) -> std::io::Result<ApplyQueue> {
         let (jobs, queue) = mpsc::channel();
         let thread = std::thread::Builder::new().name(format!("apply-{}", self.id));
-        let stopping = Arc::<AtomicBool>::default();
+        let [stopping, lacks_room] = <[Arc<AtomicBool>; 2]>::default();
         let [awaited, unfinished] = <[Arc<AtomicUsize>; 2]>::default();
         let shared = (Arc::clone(&stopping), Arc::clone(&awaited), Arc::clone(&unfinished));
+        let room = Room { id: self.id, is_lacking: Arc::clone(&lacks_room) };
         let this = Arc::new(self);
         let applier = Arc::downgrade(&this);
         let thread = thread.spawn(move || {
             let (stopping, awaited, unfinished) = shared;
-            if let Err(fatal) = this.run(&queue, &stopping, &awaited, &unfinished) {
+            if let Err(fatal) = this.run(&queue, &room, &stopping, &awaited, &unfinished) {
                 let _ = this.news.blocking_send(News::Failed(fatal)); // The driver may have ended.
             }
         })?;
@@ -246,6 +264,7 @@ impl<S: StateMachine> Applier<S> {
             stopping,
             awaited,
             unfinished,
+            lacks_room,
             applier,
             cluster: ClusterId::Unknown,
         })
@@ -255,6 +274,7 @@ impl<S: StateMachine> Applier<S> {
     fn run(
         &self,
         queue: &mpsc::Receiver<Job>,
+        room: &Room,
         stopping: &AtomicBool,
         awaited: &AtomicUsize,
         unfinished: &AtomicUsize,
@@ -267,7 +287,7 @@ impl<S: StateMachine> Applier<S> {
         for job in queue {
             taken += 1;
             match job {
-                Job::Apply(batch) => {
+                Job::Apply(mut batch) => {
                     awaited.fetch_sub(usize::from(!batch.waiters.is_empty()), Ordering::Relaxed);
                     // If nobody waits for them or for later ones, the next start applies them.
                     is_behind |= batch.waiters.is_empty()
@@ -277,20 +297,27 @@ impl<S: StateMachine> Applier<S> {
                         batch.leave_out();
                     } else {
                         let begin = Instant::now();
-                        apply_batch(&self.machine, batch, &self.applied)?;
+                        let apply = || apply_batch(&self.machine, &mut batch, &self.applied);
+                        is_behind = room.wait_for(stopping, apply)?.is_none();
                         self.seconds.record(begin.elapsed());
                     }
                 }
-                Job::Capture => self.capture(),
+                Job::Capture => self.capture()?,
                 Job::Restore(snapshot, store) => {
-                    is_behind = !self.restore(&snapshot, &store, stopping)?;
-                    cluster.map_or(Ok(()), |cluster| self.save_cluster(cluster))?;
+                    let restore = || self.restore(&snapshot, &store, stopping);
+                    is_behind = room.wait_for(stopping, restore)? != Some(true);
+                    room.wait_for(stopping, || {
+                        cluster.map_or(Ok(()), |own| self.save_cluster(own))
+                    })?;
                 }
                 Job::CheckCluster(own) => {
                     saved_state::check_cluster(self.saved_cluster()?, Some(own))
                         .map_err(Fatal::State)?;
                 }
-                Job::SaveCluster(own) => self.save_cluster(*cluster.insert(own))?,
+                Job::SaveCluster(own) => {
+                    cluster = Some(own);
+                    room.wait_for(stopping, || self.save_cluster(own))?;
+                }
                 Job::Fail(fatal) => return Err(fatal),
             }
             if !is_behind {
@@ -305,25 +332,25 @@ impl<S: StateMachine> Applier<S> {
     }
 
     fn saved_cluster(&self) -> Result<Option<DirectoryId>, Fatal> {
-        let machine = self.machine.blocking_read();
-        machine.state.saved_cluster().map_err(Fatal::State)
+        saved_state::saved_cluster(&self.machine.blocking_read().state)
     }
 
     fn save_cluster(&self, cluster: DirectoryId) -> Result<(), Fatal> {
         if self.saved_cluster()?.is_some() {
             return Ok(());
         }
-        let mut machine = self.machine.blocking_write();
-        machine.state.save_cluster(cluster).map_err(Fatal::State)
+        let save = || self.machine.blocking_write().state.save_cluster(cluster);
+        catching("save_cluster", save)?.map_err(Fatal::State)
     }
 
-    fn capture(&self) {
+    fn capture(&self) -> Result<(), Fatal> {
         // The driver applies nothing while this job is unfinished, so a read lock is enough.
         let machine = self.machine.blocking_read();
-        let (index, capture) = (machine.applied.index, Captured::of(&machine.state));
+        let (index, capture) = (machine.applied.index, Captured::of(&machine.state)?);
         drop(machine);
         // Fails only if the driver has ended, and then the capture is not needed.
         let _ = self.news.blocking_send(News::Captured(index, capture));
+        Ok(())
     }
 
     /// Returns false if it skipped the restore: the node stops, or the queue has a newer snapshot.
@@ -333,11 +360,12 @@ impl<S: StateMachine> Applier<S> {
         store: &SnapshotStore,
         stopping: &AtomicBool,
     ) -> Result<bool, Fatal> {
-        let applied = snapshot.base.position;
+        let (applied, latest) = (snapshot.base.position, snapshot.base.timestamp);
         let saved = self.position();
         if saved.index >= applied.index {
             // The state machine has it on its own disk.
             check_log(applied, saved).map_err(Fatal::State)?;
+            self.machine.blocking_write().latest = latest;
             self.applied.send_replace(applied.index);
             return Ok(true);
         }
@@ -352,7 +380,7 @@ impl<S: StateMachine> Applier<S> {
         };
         drop(machine);
         let mut machine = self.machine.blocking_write();
-        let before = std::mem::replace(&mut *machine, Machine { state: restored, applied });
+        let before = std::mem::replace(&mut *machine, Machine { state: restored, applied, latest });
         drop(machine);
         self.applied.send_replace(applied.index);
         tracing::info!(target: "raft_grpc::apply", node = %self.id, "restored a snapshot as of {applied}");
@@ -361,6 +389,41 @@ impl<S: StateMachine> Applier<S> {
         let dropping = std::thread::Builder::new().name(format!("drop-state-{}", self.id));
         let _ = dropping.spawn(move || drop(before));
         Ok(true)
+    }
+}
+
+/// Whether the state machine has room on its disk.
+struct Room {
+    id: NodeId,
+    is_lacking: Arc<AtomicBool>,
+}
+
+impl Room {
+    /// Repeats `work` while it fails with [`NoRoom`]. `None` if the node stops first.
+    fn wait_for<T>(
+        &self,
+        stopping: &AtomicBool,
+        mut work: impl FnMut() -> Result<T, Fatal>,
+    ) -> Result<Option<T>, Fatal> {
+        let (node, mut pause) = (self.id, NO_ROOM_PAUSES.0);
+        let done = loop {
+            match work() {
+                Err(error) if error.is_no_room() => {}
+                done => break done?,
+            }
+            if !self.is_lacking.swap(true, Ordering::Relaxed) {
+                tracing::warn!(target: "raft_grpc::apply", %node, "the disk of the state machine is full: nothing is applied until there is room");
+            }
+            if stopping.load(Ordering::Acquire) {
+                return Ok(None);
+            }
+            std::thread::park_timeout(pause);
+            pause = (pause * 2).min(NO_ROOM_PAUSES.1);
+        };
+        if self.is_lacking.swap(false, Ordering::Relaxed) {
+            tracing::info!(target: "raft_grpc::apply", %node, "the state machine has room again");
+        }
+        Ok(Some(done))
     }
 }
 
@@ -376,7 +439,10 @@ fn restore<S: StateMachine>(
     saved_state::check_content(snapshot.id())?;
     let reader = store.open(snapshot.id())?.ok_or_else(|| refuse("it is gone".into()))?;
     let mut reader = UntilStopped { reader, stopping, failed: false };
-    let restored = state.restore(&mut reader).map_err(refuse)?;
+    let restored = match catching("restore", || state.restore(&mut reader))? {
+        Err(error) if is_no_room(&*error) => return Err(Fatal::State(NoRoom::default().into())),
+        restored => restored.map_err(refuse)?,
+    };
     if reader.failed {
         // The state machine has read only a part of the snapshot and takes it for the whole.
         return Err(refuse("a read failed, and the state machine took that for the end".into()));
@@ -405,54 +471,64 @@ impl<R: io::Read> io::Read for UntilStopped<'_, R> {
     }
 }
 
-/// Applies a batch, but stops before an entry that the state machine does not know.
+/// Applies a batch, but stops before an entry that the state machine does not know. After an error,
+/// the batch has what is left.
 fn apply_batch<S: StateMachine>(
     machine: &StateLock<Machine<S>>,
-    batch: Batch,
+    batch: &mut Batch,
     applied: &watch::Sender<LogIndex>,
 ) -> Result<(), Fatal> {
-    let Batch { entries, mut waiters } = batch;
+    let Batch { entries, waiters } = batch;
     let saved = machine.blocking_read().applied;
-    let new = entries.partition_point(|entry| entry.index <= saved.index);
-    for entry in &entries[..new] {
+    let mut done = entries.partition_point(|entry| entry.index <= saved.index);
+    if let Some(last) = entries[..done].last() {
+        machine.blocking_write().latest = last.timestamp;
+    }
+    for entry in &entries[..done] {
         // The state machine had this entry on its own disk when the node started.
         check_log(entry.position(), saved).map_err(Fatal::State)?;
         applied.send_replace(entry.index);
     }
-    let mut entries = entries.into_iter().skip(new).peekable();
-    while entries.peek().is_some() {
-        let machine = machine.blocking_write();
-        apply_locked(machine, &mut entries.by_ref().take(ENTRIES_PER_LOCK), &mut waiters, applied)?;
-    }
-    Ok(())
+    let outcome = entries[done..].chunks(ENTRIES_PER_LOCK).try_for_each(|some| {
+        apply_locked(machine.blocking_write(), some, waiters, applied).map(|()| done += some.len())
+    });
+    entries.drain(..done);
+    outcome
 }
 
-/// Applies the entries, releases the lock, and answers their proposers.
+/// Applies the entries, releases the lock, and answers their proposers if all are saved.
 fn apply_locked<S: StateMachine>(
     mut machine: Writing<'_, Machine<S>>,
-    entries: &mut dyn Iterator<Item = Entry>,
+    entries: &[Entry],
     waiters: &mut VecDeque<(LogIndex, Waiter)>,
     applied: &watch::Sender<LogIndex>,
 ) -> Result<(), Fatal> {
     let mut answers = Vec::with_capacity(waiters.len().min(ENTRIES_PER_LOCK));
-    let mut unknown = None;
+    let (mut now, mut latest, mut unknown) = (machine.applied, machine.latest, None);
     for entry in entries {
         let position = entry.position();
         if matches!(&entry.payload, Payload::Command(command) if !S::knows(command)) {
             unknown = Some(position);
             break;
         }
-        let response = apply_entry(&mut machine.state, entry);
-        machine.applied = position;
-        if waiters.front().is_some_and(|(index, _)| *index == position.index)
-            && let Some((_, waiter)) = waiters.pop_front()
-        {
-            answers.push((waiter, answer(position, response)));
+        let response = match apply_entry(&mut machine.state, entry) {
+            Ok(response) => response,
+            Err(error) => return Err(give_up(machine, error)),
+        };
+        (now, latest) = (position, entry.timestamp);
+        if waiters.get(answers.len()).is_some_and(|(index, _)| *index == position.index) {
+            answers.push(answer(position, response));
         }
     }
-    let now = machine.applied;
-    machine.state.end_batch(now).map_err(Fatal::State)?;
-    drop(machine);
+    // The closure owns the lock, so that a panic poisons it.
+    catching("end_batch", move || match machine.state.end_batch(now) {
+        Ok(()) => {
+            (machine.applied, machine.latest) = (now, latest);
+            Ok(())
+        }
+        Err(error) => Err(give_up(machine, error)),
+    })??;
+    let answers = waiters.drain(..answers.len()).map(|(_, waiter)| waiter).zip(answers);
     // A caller may read from this node as soon as it gets its answer, so the state must be
     // visible first.
     applied.send_replace(now.index);
@@ -460,6 +536,14 @@ fn apply_locked<S: StateMachine>(
         waiter.answer(answer);
     }
     unknown.map_or(Ok(()), |position| Err(Fatal::UnknownCommand { position }))
+}
+
+/// Keeps readers from a batch that is half applied.
+fn give_up<S>(machine: Writing<'_, Machine<S>>, error: io::Error) -> Fatal {
+    if !is_no_room(&error) {
+        machine.fail();
+    }
+    Fatal::State(error)
 }
 
 /// Checks that the state on disk, as of `saved`, can be from the log with this earlier entry.
@@ -470,13 +554,13 @@ fn check_log(entry: LogPosition, saved: LogPosition) -> io::Result<()> {
     Err(io::Error::other("they belong to another log; put the right ones in their place"))
 }
 
-fn apply_entry<S: StateMachine>(state: &mut S, entry: Entry) -> Bytes {
+fn apply_entry<S: StateMachine>(state: &mut S, entry: &Entry) -> io::Result<Bytes> {
     let position = entry.position();
-    match entry.payload {
+    match &entry.payload {
         Payload::Command(command) => {
-            state.apply(&AppliedEntry::new(position, entry.timestamp, command))
+            state.try_apply(&AppliedEntry::new(position, entry.timestamp, command.clone()))
         }
-        Payload::Noop | Payload::Membership(_) => Bytes::new(), // Not for the state machine.
+        Payload::Noop | Payload::Membership(_) => Ok(Bytes::new()), // Not for the state machine.
     }
 }
 

@@ -42,9 +42,10 @@ impl FullDisk {
         Self { segment_bytes, ..Self::default() }
     }
 
-    /// Reads the log's free space at the beginning of a turn.
-    pub(crate) fn observe(&mut self, wal: &Wal) {
-        self.begin_turn(wal.space(), wal.room_bytes());
+    /// Reads the log's free space at the beginning of a turn. A state machine without room counts as
+    /// a full log: entries that it cannot apply would pile up in memory.
+    pub(crate) fn observe(&mut self, wal: &Wal, state_lacks_room: bool) {
+        self.begin_turn(if state_lacks_room { Space::Low } else { wal.space() }, wal.room_bytes());
     }
 
     fn begin_turn(&mut self, space: Space, room: u64) {
@@ -203,7 +204,7 @@ mod tests {
             let wal = Wal::open_on(disk, config, |_| {}).unwrap().wal;
             let mut full_disk = FullDisk::new(segment_bytes);
             for bytes in (0..segment_bytes as usize).step_by(100) {
-                full_disk.observe(&wal);
+                full_disk.observe(&wal, false);
                 let command = [Bytes::from(vec![0; bytes])];
                 assert!(full_disk.admits_commands(&command), "{bytes} in {segment_bytes}");
             }

@@ -3,7 +3,6 @@
 //! results.
 
 use std::io::{self, BufWriter, Write as _};
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc as std_mpsc;
@@ -14,7 +13,7 @@ use raft_core::{ChunkOrder, Incoming, Input, LogBase, LogIndex, Node, NodeId, Sn
 use raft_wal::{SnapshotStore, SnapshotWriter, WalError};
 
 use crate::driver::apply::ApplyQueue;
-use crate::error::Fatal;
+use crate::error::{Fatal, catching};
 use crate::inbox::news::{News, NewsSender};
 use crate::saved_state::{Captured, MARKER, is_marker};
 use crate::telemetry::meters::snapshot_seconds;
@@ -246,12 +245,8 @@ impl Snapshots {
         let news = self.news.clone();
         let thread = std::thread::Builder::new().name(format!("snapshot-{}", self.id));
         let thread = thread.spawn(move || {
-            // This runs code of the state machine, which may panic.
-            let cut = catch_unwind(AssertUnwindSafe(|| job.run()));
-            match cut {
-                Ok(cut) => tell(&news, cut.map(News::Cut)),
-                Err(_panic) => tell(&news, Ok(News::Failed(Fatal::StateMachinePanicked))),
-            }
+            let cut = catching("its capture", || job.run()).and_then(|cut| cut);
+            tell(&news, cut.map(News::Cut));
         });
         self.cutting = Cutting::Writing(thread.map_err(Fatal::Thread)?);
         Ok(true)
@@ -308,8 +303,13 @@ impl CutJob {
     fn run(self) -> Result<Option<Snapshot>, Fatal> {
         let Self { id, store, base, capture, wants_copy, cancelled } = self;
         let (started, position) = (Instant::now(), base.position);
-        let (capture, has_state) =
-            capture.sync(position.index, wants_copy).map_err(Fatal::State)?;
+        let (capture, has_state) = match capture.sync(position.index, wants_copy) {
+            Err(error) if error.is_no_room() => {
+                tracing::warn!(target: "raft_grpc::snapshots", node = %id, "no snapshot as of {position}, and the log grows: {error}");
+                return Ok(None);
+            }
+            synced => synced?,
+        };
         let written = store.create(base).and_then(|writer| {
             let worked_since = Instant::now();
             let (failed, start) = (None, Vec::new());

@@ -1,6 +1,7 @@
 //! Tests of clusters in one process: requests of clients and operators, and failures.
 
 mod damage;
+mod failing_state;
 mod groups;
 #[path = "../harness/mod.rs"]
 mod harness;

@@ -29,10 +29,10 @@ impl<S: raft_state_machine::StateMachine> NodeMachine<S> {
 
 impl<S: raft_state_machine::StateMachine> StateMachine for NodeMachine<S> {
     fn apply(&mut self, position: LogPosition, timestamp: Timestamp, command: &Bytes) -> Bytes {
-        let response = self.state.apply(&AppliedEntry::new(position, timestamp, command.clone()));
-        let saved = self.state.end_batch(position);
-        saved.unwrap_or_else(|error| panic!("the state as of {position} cannot be saved: {error}"));
-        response
+        let response =
+            self.state.try_apply(&AppliedEntry::new(position, timestamp, command.clone()));
+        let saved = response.and_then(|response| self.state.end_batch(position).map(|()| response));
+        saved.unwrap_or_else(|error| panic!("the state as of {position} cannot be saved: {error}"))
     }
 
     fn query(&self, query: &Bytes) -> Bytes {
@@ -54,6 +54,6 @@ impl<S: raft_state_machine::StateMachine> StateMachine for NodeMachine<S> {
     fn crash(&mut self) -> LogPosition {
         let Some(crash) = self.crash else { return LogPosition::ZERO };
         crash(&mut self.state);
-        self.state.saved()
+        self.state.try_saved().unwrap_or_else(|error| panic!("the state cannot be opened: {error}"))
     }
 }

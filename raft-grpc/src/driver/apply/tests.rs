@@ -43,7 +43,11 @@ impl Wake for Watcher {
 fn who_is_answered_finds_it_applied() {
     let (applied, of_applied) = watch::channel(LogIndex(0));
     let watcher = Arc::new(Watcher { applied: of_applied, seen: Mutex::default() });
-    let machine = StateLock::new(Machine { state: Nothing, applied: LogPosition::default() });
+    let machine = StateLock::new(Machine {
+        state: Nothing,
+        applied: LogPosition::default(),
+        latest: Timestamp(0),
+    });
     let (answer, answered) = oneshot::channel();
     let mut answered = pin!(answered);
     let waker = Arc::clone(&watcher).into();
@@ -59,7 +63,7 @@ fn who_is_answered_finds_it_applied() {
     let waiter = Waiter::Local { answer, claimed: Arc::new(AtomicBool::new(true)) };
     let entries = vec![command(1), command(2)];
     let waiters = VecDeque::from([(LogIndex(1), waiter)]);
-    apply_batch(&machine, Batch { entries, waiters }, &applied).unwrap();
+    apply_batch(&machine, &mut Batch { entries, waiters }, &applied).unwrap();
     assert!(answered.poll(&mut Context::from_waker(&waker)).is_ready());
     assert_eq!(*watcher.seen.lock().unwrap(), [LogIndex(2)]);
 }
@@ -136,7 +140,11 @@ type Machines = Arc<StateLock<Machine<Last>>>;
 type Ends = (watch::Receiver<LogIndex>, tokio::sync::mpsc::Receiver<News>);
 
 fn applier() -> (ApplyQueue, Machines, Ends) {
-    let machine = Arc::new(StateLock::new(Machine { state: Last(0), applied: LogPosition::ZERO }));
+    let machine = Arc::new(StateLock::new(Machine {
+        state: Last(0),
+        applied: LogPosition::ZERO,
+        latest: Timestamp(0),
+    }));
     let (applied, of_applied) = watch::channel(LogIndex(0));
     let (news, told) = crate::inbox::news::news();
     let id = NodeId::new(1).unwrap();

@@ -1,0 +1,214 @@
+//! State machines whose database fails, panics or runs out of room.
+
+use std::io;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use bytes::Bytes;
+use raft_grpc::{
+    AppliedEntry, Capture, Consistency, LocalCluster, LogPosition, NoRoom, NodeConfig, NotApplied,
+    ReadError, RestoreError, StateMachine, SyncState, restore_backup,
+};
+
+use crate::harness::{PATIENCE, id};
+
+const SOON: Duration = Duration::from_millis(100);
+
+/// What goes wrong, and in which method.
+type Fault = Arc<Mutex<(&'static str, &'static str)>>;
+
+/// Counts commands.
+#[derive(Default)]
+struct Database {
+    saved: u8,
+    batch: u8,
+    fault: Fault,
+}
+
+impl Database {
+    fn with(fault: &Fault) -> Self {
+        Self { fault: Arc::clone(fault), ..Self::default() }
+    }
+
+    fn enter(&self, method: &str) -> io::Result<()> {
+        let (fault, place) = *self.fault.lock().expect("nobody panics with it");
+        match fault {
+            _ if place != method => Ok(()),
+            "full" => Err(NoRoom::default().into()),
+            "panic" => panic!("boom"),
+            _ => Err(io::ErrorKind::StorageFull.into()),
+        }
+    }
+}
+
+impl StateMachine for Database {
+    fn apply(&mut self, _: &AppliedEntry) -> Bytes {
+        unreachable!("the node calls try_apply")
+    }
+
+    fn try_apply(&mut self, _: &AppliedEntry) -> io::Result<Bytes> {
+        self.enter("apply").inspect_err(|_| self.batch = 0)?;
+        self.batch += 1;
+        Ok(vec![self.saved + self.batch].into())
+    }
+
+    fn end_batch(&mut self, _: LogPosition) -> io::Result<()> {
+        let batch = std::mem::take(&mut self.batch);
+        self.enter("end_batch").map(|()| self.saved += batch)
+    }
+
+    fn try_saved(&self) -> io::Result<LogPosition> {
+        self.enter("saved").map(|()| LogPosition::ZERO)
+    }
+
+    fn sync(&self) -> Option<SyncState> {
+        let this = Self::with(&self.fault);
+        Some(Box::new(move || this.enter("sync").map(|()| LogPosition::ZERO)))
+    }
+
+    fn snapshot(&self) -> Capture {
+        self.enter("snapshot").expect("it can only panic");
+        let (this, saved) = (Self::with(&self.fault), self.saved);
+        Capture::new(move |to| this.enter("its capture").and_then(|()| to.write_all(&[saved])))
+    }
+
+    fn restore(&self, snapshot: &mut dyn io::Read) -> Result<Self, RestoreError> {
+        self.enter("restore")?;
+        let mut saved = [0];
+        snapshot.read_exact(&mut saved)?;
+        Ok(Self { saved: saved[0], ..Self::with(&self.fault) })
+    }
+}
+
+fn set(fault: &Fault, what: &'static str, place: &'static str) {
+    *fault.lock().expect("nobody panics with it") = (what, place);
+}
+
+/// A single node that has applied one command.
+async fn single() -> (LocalCluster<Database>, Fault, tempfile::TempDir) {
+    let (dir, fault) = (tempfile::tempdir().expect("a directory"), Fault::default());
+    let cluster = LocalCluster::start(dir.path(), 1, |_| Database::with(&fault)).await;
+    let cluster = cluster.expect("nothing is broken");
+    cluster.node(id(1)).propose_within(Bytes::new(), PATIENCE).await.expect("nothing is broken");
+    (cluster, fault, dir)
+}
+
+#[tokio::test]
+async fn state_without_room_refuses_writes_and_then_applies_each_once() {
+    for place in ["apply", "end_batch"] {
+        let (cluster, fault, _dir) = single().await;
+        let node = cluster.node(id(1));
+        set(&fault, "full", place);
+        let mut in_log = 0;
+        while node.propose_within(Bytes::new(), SOON).await != Err(NotApplied::DiskFull.into()) {
+            in_log += 1;
+            assert!(in_log < 200, "it refuses");
+        }
+        let status = node.watch_status().wait_for(|it| it.raft.last.index.0 > 2).await.map(drop);
+        assert_eq!(
+            (status.is_ok(), node.query(Consistency::Stale, |it| it.saved).await),
+            (true, Ok(1))
+        );
+        set(&fault, "", "");
+        let applied = loop {
+            match node.propose_within(Bytes::new(), PATIENCE).await {
+                Err(error) => assert_eq!(error, NotApplied::DiskFull.into()),
+                Ok(applied) => break applied,
+            }
+        };
+        assert!((3..=in_log + 2).contains(&applied.response[0]), "{applied:?} after {in_log}");
+        set(&fault, "full", place);
+        node.propose_within(Bytes::new(), SOON).await.unwrap_err();
+        cluster.shutdown().await.unwrap();
+    }
+}
+
+#[tokio::test]
+async fn leader_whose_state_has_no_room_hands_over() {
+    let (dir, faults) = (tempfile::tempdir().unwrap(), <[Fault; 4]>::default());
+    let machine = |id: raft_grpc::NodeId| Database::with(&faults[id.get() as usize]);
+    let cluster = LocalCluster::start(dir.path(), 3, machine).await.unwrap();
+    let node = cluster.leader(PATIENCE).await.unwrap();
+    let own = node.status().raft.id;
+    set(&faults[own.get() as usize], "full", "apply");
+    let _ = node.propose_within(Bytes::new(), SOON * 10).await;
+    let mut status = node.watch_status();
+    let moved = status.wait_for(|it| it.raft.leader.is_some_and(|leader| leader != own));
+    drop(tokio::time::timeout(PATIENCE, moved).await.unwrap());
+    let count = node.propose_within(Bytes::new(), PATIENCE).await.unwrap().response[0];
+    set(&faults[own.get() as usize], "", "");
+    assert_eq!(node.read_within(Consistency::Linearizable, PATIENCE).await.unwrap().saved, count);
+    cluster.shutdown().await.unwrap();
+}
+
+#[tokio::test]
+async fn sync_without_room_only_puts_the_snapshot_off() {
+    let (cluster, fault, _dir) = single().await;
+    set(&fault, "full", "sync");
+    cluster.node(id(1)).snapshot(PATIENCE).await.unwrap_err();
+    set(&fault, "", "");
+    cluster.node(id(1)).snapshot(PATIENCE).await.unwrap();
+    cluster.shutdown().await.unwrap();
+}
+
+#[tokio::test]
+async fn batch_that_fails_is_neither_answered_nor_read() {
+    for (what, place) in [("error", "apply"), ("error", "end_batch"), ("panic", "end_batch")] {
+        let (cluster, fault, _dir) = single().await;
+        let node = cluster.node(id(1));
+        set(&fault, what, place);
+        assert!(!node.propose_within(Bytes::new(), PATIENCE).await.unwrap_err().is_retry_safe());
+        assert_eq!(node.read(Consistency::Stale).await.err(), Some(ReadError::ShuttingDown));
+        let end = node.watch_status().wait_for(|_| false).await.map(drop);
+        let words = cluster.shutdown().await.unwrap_err().to_string();
+        let cause = if what == "panic" { "in end_batch: boom" } else { "own files" };
+        assert!(end.is_err() && words.contains(cause), "{words}");
+    }
+}
+
+#[tokio::test]
+async fn panic_outside_apply_is_named_in_the_last_words() {
+    for place in ["snapshot", "sync", "its capture", "saved", "restore"] {
+        let (mut cluster, fault, _dir) = single().await;
+        let node = cluster.node(id(1));
+        node.snapshot(PATIENCE).await.unwrap();
+        node.propose(Bytes::new()).await.unwrap();
+        set(&fault, "panic", place);
+        let _ = node.snapshot(PATIENCE).await;
+        let words = match cluster.stop(id(1)).await {
+            Ok(()) => cluster.restart(id(1), Database::with(&fault)).await.unwrap_err().to_string(),
+            Err(fatal) => fatal.to_string(),
+        };
+        assert_eq!(words, format!("the state machine panicked in {place}: boom"));
+    }
+}
+
+#[tokio::test]
+async fn backup_of_a_handle_starts_a_new_cluster() {
+    let (old, _, dir) = single().await;
+    let node = old.node(id(1));
+    let before = node.time();
+    let last = node.propose(Bytes::new()).await.unwrap().position;
+    let (backup, mut bytes) = (node.backup().await.unwrap(), Vec::new());
+    assert!(backup.position >= last && backup.timestamp >= before);
+    backup.state.write(&mut bytes).unwrap();
+    old.shutdown().await.unwrap();
+    let restore = |config: &mut NodeConfig| {
+        restore_backup(config, backup.position, backup.timestamp, &mut &bytes[..]).unwrap();
+    };
+    let new = LocalCluster::start_with(dir.path().join("new"), 1, |_| Database::default(), restore);
+    let new = new.await.unwrap();
+    assert_eq!(new.node(id(1)).propose(Bytes::new()).await.unwrap().response[0], 3);
+    new.shutdown().await.unwrap();
+}
+
+#[tokio::test]
+async fn state_that_is_taken_back_is_gone_from_the_handles() {
+    let (cluster, fault, _dir) = single().await;
+    let node = cluster.node(id(1));
+    assert_eq!(node.take_state().await.map(|state| state.saved), Some(1));
+    assert_eq!(Arc::strong_count(&fault), 1);
+    assert_eq!(node.read(Consistency::Stale).await.err(), Some(ReadError::ShuttingDown));
+    assert!(node.take_state().await.is_none());
+    cluster.shutdown().await.unwrap();
+}
