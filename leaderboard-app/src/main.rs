@@ -6,7 +6,11 @@ use std::process::ExitCode;
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
+/// The commit of the repository that this file is in; empty without git.
+const COMMIT: &str =
+    git_version::git_version!(args = ["--always", "--abbrev=8", "--exclude=*"], fallback = "");
+
 fn main() -> ExitCode {
-    leaderboard_app::cli::set_commit(option_env!("LEADERBOARD_BUILD_COMMIT").unwrap_or_default());
+    leaderboard_app::cli::set_commit(option_env!("LEADERBOARD_BUILD_COMMIT").unwrap_or(COMMIT));
     leaderboard_app::cli::main()
 }
