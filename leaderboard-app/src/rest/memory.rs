@@ -8,17 +8,20 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, Once, PoisonError};
 use std::time::Duration;
 
-use leaderboard_app_state::idempotency::IdempotencyKey;
+use leaderboard_app_state::idempotency::{IdempotencyKey, SMALL_MAX};
 use leaderboard_app_state::log::change::Change;
 use leaderboard_app_state::memory::{Footprint, Growth};
 use raft_grpc::{Consistency, NodeConfig};
 use schemars::JsonSchema;
 use serde::Serialize;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::time::Instant;
 
 use super::problem::{Code, Problem};
 use super::request::Deadline;
 use super::{Api, note};
 
+mod keys;
 mod limit;
 
 /// How often the state is measured, apart from writes near the limit.
@@ -31,6 +34,10 @@ const BOARD_BYTES: usize = 10 << 10;
 /// A node admits writes for this fraction of the free memory before it measures again: the other
 /// nodes admit some too, and a score may count in several rankings.
 const UNMEASURED_SHARE: u64 = 32;
+/// An import keeps the rows of its file until all are decided, about 20 MiB at most. A node runs one
+/// for each so many bytes of its limit, up to a maximum.
+const LIMIT_PER_IMPORT: u64 = 256 << 20;
+const IMPORTS_MAX: u64 = 8;
 
 /// The memory of a node.
 #[derive(Clone, Copy, Debug, Default, Serialize, JsonSchema)]
@@ -73,6 +80,7 @@ pub(crate) struct Memory {
     credit: AtomicU64,
     /// How many bytes the writes in progress may need.
     pending: AtomicU64,
+    imports: Arc<Semaphore>,
 }
 
 /// A write in progress, until it is dropped.
@@ -116,6 +124,9 @@ impl Memory {
             last: Mutex::new((usage, Footprint::default())),
             credit: AtomicU64::new(0),
             pending: AtomicU64::new(0),
+            imports: Arc::new(Semaphore::new(
+                (own_max / LIMIT_PER_IMPORT).clamp(1, IMPORTS_MAX) as usize
+            )),
         }
     }
 
@@ -128,11 +139,26 @@ impl Memory {
         self.last().0
     }
 
-    /// Whether idempotency keys have taken the room of a copy of the boards. Their own limits are
-    /// the same on all nodes, and more than a small one holds.
-    fn is_full_of_keys(&self) -> bool {
-        let (Usage { used_bytes, max_bytes, .. }, Footprint { boards, keys }) = *self.last();
-        keys > max_bytes / 8 && used_bytes - boards >= max_bytes
+    /// A slot for an import, until it is dropped.
+    pub(super) fn import_slot(&self) -> Result<OwnedSemaphorePermit, Problem> {
+        Arc::clone(&self.imports).try_acquire_owned().map_err(|_| {
+            let detail = "This node runs as many imports as its memory allows.";
+            Problem::try_again(Code::Overloaded, detail.to_owned())
+        })
+    }
+
+    /// Whether old idempotency keys should go. That begins well before writes are refused.
+    fn is_short_for_keys(&self) -> bool {
+        let (usage, Footprint { keys, large_keys, .. }) = *self.last();
+        keys - large_keys > usage.max_bytes / 32 && usage.free_bytes() < usage.max_bytes / 8
+    }
+
+    /// Whether idempotency keys have taken the room of a copy of the boards. Those of large requests
+    /// are never trimmed, so they stop only other large requests.
+    fn is_full_of_keys(&self, is_large: bool) -> bool {
+        let (Usage { used_bytes, max_bytes, .. }, footprint) = *self.last();
+        let keys = footprint.keys - if is_large { 0 } else { footprint.large_keys };
+        keys > max_bytes / 8 && used_bytes - footprint.boards >= max_bytes
     }
 
     /// Whether the free memory holds this many more copies of the boards.
@@ -182,8 +208,10 @@ pub(super) async fn admit<'a>(
     // Deletions go on under a key too.
     let adds_key =
         key.is_some() && matches!(change, Change::Submit { .. } | Change::SetScore { .. });
+    let is_large = matches!(change, Change::Submit { scores, .. } if scores.len() > SMALL_MAX);
+    let lacks_room_for_key = || adds_key && memory.is_full_of_keys(is_large);
     if memory.usage().full
-        && !(adds_key && memory.is_full_of_keys())
+        && !lacks_room_for_key()
         && read(Consistency::Stale).await?.growth_by(change) == Growth::None
     {
         return admitted(0);
@@ -197,16 +225,22 @@ pub(super) async fn admit<'a>(
         (state.growth_by(change), state.footprint())
     };
     let usage = measured(api, footprint);
-    let what = if adds_key && memory.is_full_of_keys() {
-        "idempotency keys"
-    } else if !usage.admits(growth, memory.pending.load(Relaxed)) {
-        "boards"
+    let fits = usage.admits(growth, memory.pending.load(Relaxed));
+    let (what, advice) = if !fits
+        && (footprint.keys <= with_copies(footprint.boards) || !memory.is_short_for_keys())
+    {
+        let has_many_keys = footprint.keys > usage.max_bytes / 8;
+        (if has_many_keys { "boards and idempotency keys" } else { "boards" }, "Delete a board")
+    } else if lacks_room_for_key() && is_large && footprint.large_keys > usage.max_bytes / 16 {
+        ("idempotency keys", "Send at most 20 scores at once")
+    } else if lacks_room_for_key() || !fits {
+        ("idempotency keys", "Try later, when old ones have been dropped")
     } else {
         return admitted(if growth == Growth::None { 0 } else { bytes });
     };
     let detail = format!(
-        "Nothing was added: {what} fill the {} MiB that the smallest node may use. Delete a board, \
-         or raise `--memory-max`.",
+        "Nothing was added: {what} fill the {} MiB that the smallest node may use. {advice}, or \
+         raise `--memory-max`.",
         usage.max_bytes >> 20
     );
     Err(Problem::refused(Code::MemoryFull, detail))
@@ -223,13 +257,14 @@ fn size_of_growth(change: &Change<'_>) -> usize {
     scores.iter().map(|score| LINE_BYTES + score.metadata.map_or(0, str::len)).sum()
 }
 
-/// Measures the state regularly and reports the result, until the node stops.
+/// Measures the state regularly, reports the result and has old keys trimmed, until the node stops.
 pub(crate) async fn watch(api: Arc<Api>) {
     describe();
     let (mut stopping, mut was_full) = (api.stopping.subscribe(), false);
+    let mut ages = keys::Ages::default();
     loop {
         let state = api.raft.read_within(Consistency::Stale, INTERVAL).await;
-        if let Ok(footprint) = state.map(|state| state.footprint()) {
+        if let Ok((footprint, applied)) = state.map(|state| (state.footprint(), state.applied())) {
             let Usage { used_bytes, max_bytes, full } = measured(&api, footprint);
             metrics::gauge!("leaderboard_memory_used_bytes").set(used_bytes as f64);
             metrics::gauge!("leaderboard_memory_max_bytes").set(max_bytes as f64);
@@ -244,6 +279,9 @@ pub(crate) async fn watch(api: Arc<Api>) {
                 ),
                 (true, false) => tracing::info!(used_bytes, max_bytes, "memory has room again"),
                 _ => {}
+            }
+            if let Some(old) = ages.see(Instant::now(), applied.index) {
+                keys::trim(&api, old).await;
             }
         }
         if tokio::time::timeout(INTERVAL, stopping.wait_for(|stopping| *stopping)).await.is_ok() {
@@ -270,4 +308,43 @@ fn describe() {
             "1 while writes that add players or boards are refused"
         );
     });
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use raft_grpc::NodeId;
+
+    use super::*;
+
+    fn memory(max: u64) -> Memory {
+        let (id, listen) = (NodeId::new(1).unwrap(), "127.0.0.1:0".parse().unwrap());
+        Memory::fit(Some(max), &mut NodeConfig::new("c", id, "unused", listen, BTreeMap::new()))
+    }
+
+    #[test]
+    fn imports_at_once_follow_the_limit() {
+        for (max, count) in [(200 << 20, 1), (1 << 30, 4), (u64::MAX, 8)] {
+            let memory = memory(max);
+            let slots: Vec<_> = (0..count).map(|_| memory.import_slot().unwrap()).collect();
+            assert_eq!(memory.import_slot().unwrap_err().parts().0, Code::Overloaded);
+            drop(slots);
+            assert!(memory.import_slot().is_ok());
+        }
+    }
+
+    #[test]
+    fn keys_that_stop_small_updates_are_trimmed_and_none_without_pressure() {
+        let memory = memory(200);
+        for (boards, small, large_keys) in
+            (0..60).flat_map(|b| (0..200).flat_map(move |s| [0, 20, 64].map(|l| (b, s, l))))
+        {
+            let footprint = Footprint { boards, keys: small + large_keys, large_keys };
+            let used_bytes = 76 + with_copies(boards) + footprint.keys;
+            *memory.last() = (Usage { used_bytes, max_bytes: 200, full: false }, footprint);
+            assert!(!memory.is_full_of_keys(false) || memory.is_short_for_keys());
+            assert!(!memory.is_short_for_keys() || used_bytes > 175 && small > 6);
+        }
+    }
 }

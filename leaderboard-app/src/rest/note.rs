@@ -28,9 +28,9 @@ pub(crate) fn http(note: &str) -> Option<&str> {
     address.filter(|address| !address.is_empty())
 }
 
-/// Adds to the note of this node that it knows version 3 of commands.
+/// Adds to the note of this node that it knows version 4 of commands.
 pub(crate) fn with_commands(note: &str) -> String {
-    format!("{note} {COMMANDS}3").trim_start().to_owned()
+    format!("{note} {COMMANDS}4").trim_start().to_owned()
 }
 
 /// The newest version of commands that the node with this note knows.
@@ -105,7 +105,7 @@ mod tests {
         assert_eq!(http("zone=b http=a:1 x"), Some("a:1"));
         for note in ["", "http", "http=", "xhttp=a:1"] {
             assert_eq!(http(note), None, "{note}");
-            assert_eq!((commands(note), commands(&with_commands(note))), (1, 3), "{note}");
+            assert_eq!((commands(note), commands(&with_commands(note))), (1, 4), "{note}");
         }
         assert_eq!(http(&with_commands(&of_http("a:1"))), Some("a:1"));
         assert_eq!(commands("commands=10"), 10);

@@ -14,6 +14,9 @@
 //! `batches` have rooms of their own, so that an import pushes out no other keys. There, only the
 //! room decides when a key is dropped.
 //!
+//! When memory is short, the leader has keys that are older than ten minutes dropped with
+//! `TrimKeys`. Those of large requests and of imports stay: an import may be resumed much later.
+//!
 //! **The memory of a key.** About 65 bytes if the balancer made it or if it is a UUID; otherwise a
 //! byte more for each character beyond 16. The `records` are packed, and the index that finds them
 //! by key holds only their numbers. Two million keys are about 130 MB, and the `batches` take up to
@@ -25,12 +28,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::BufMut as _;
-use raft_state_machine::{LogPosition, Timestamp};
+use raft_state_machine::{LogIndex, LogPosition, Timestamp};
 use xxhash_rust::xxh3::xxh3_128_with_seed;
 
 use crate::encoding::codec;
 use crate::encoding::digest::Digest;
 use crate::hash_index::HashIndex;
+use crate::log::trim::TrimKeys;
 use crate::reply::Outcome;
 
 mod batches;
@@ -38,6 +42,8 @@ mod packed_key;
 mod records;
 
 use batches::Batches;
+#[doc(hidden)]
+pub use batches::SMALL_MAX;
 pub(crate) use batches::{Batch, BatchRecords};
 use packed_key::PackedKey;
 use records::{RECORDS_MAX, put_after_key};
@@ -125,6 +131,13 @@ pub(crate) fn part(key: &str, number: usize) -> Cow<'_, str> {
             Cow::Owned(format!("lb-{hash:032x}"))
         }
     }
+}
+
+/// Whether `leaderboard import` may have made this key. Its last batch can have any size, and it
+/// takes the keys of its other batches as proof that this one is still known.
+fn is_of_import(key: &str) -> bool {
+    let hash = key.strip_prefix("import-of-").or_else(|| key.strip_prefix("import-"));
+    hash.is_some_and(|hash| hash.len() == 32 && hash.bytes().all(|byte| byte.is_ascii_hexdigit()))
 }
 
 /// The decision under a key, and the entry that made it.
@@ -336,6 +349,33 @@ impl IdempotencyTable {
         self.digest.add(&batch.hashed());
     }
 
+    /// Whether a [`TrimKeys`] up to this entry would find a record.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_any_through(&self, index: LogIndex) -> bool {
+        self.oldest_through(index).is_some() || self.batches.oldest_small_through(index).is_some()
+    }
+
+    /// Drops old records. Those of imports go to the end of their queue, out of the way.
+    pub(crate) fn trim(&mut self, TrimKeys { through, count }: TrimKeys) {
+        for _ in 0..count.min(self.len() as u64) {
+            let Some(record) = self.oldest_through(through) else { break };
+            let Record { key, fingerprint, timestamp, decision } = record;
+            let mut kept = None;
+            key.with_text(|key| kept = is_of_import(key).then(|| key.to_owned()));
+            self.drop_oldest();
+            if let Some(key) = &kept {
+                let _ = self.restore(Asked { key, fingerprint }, timestamp, decision);
+            }
+        }
+        self.batches.trim(through, count, |key| self.hasher.hash_one(key));
+    }
+
+    fn oldest_through(&self, index: LogIndex) -> Option<Record<'_>> {
+        let (_, oldest) = self.records.oldest()?;
+        (oldest.decision.position.index <= index).then_some(oldest)
+    }
+
     fn find(&self, hash: u64, key: &str) -> Option<Record<'_>> {
         // Most keys are new. Then no record has their hash, and they need not be packed here.
         let has_key = |number| PackedKey::with(key, |key| self.records.has(number, key));
@@ -380,7 +420,7 @@ fn with_digest_bytes(
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
-    use raft_state_machine::{LogIndex, Term};
+    use raft_state_machine::Term;
 
     use super::*;
 

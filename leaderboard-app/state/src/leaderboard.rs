@@ -23,6 +23,7 @@ use crate::idempotency::{self, Asked, Decision, IdempotencyTable, Known, Limits}
 use crate::log::change::{self, Change, ChangeCommand, Presence};
 use crate::log::command::{self, Vote};
 use crate::log::condition::Condition;
+use crate::log::trim::TrimKeys;
 use crate::log::{VERSION, VERSION_2};
 use crate::ranking::collector::Collector;
 use crate::ranking::history::Recent;
@@ -537,6 +538,12 @@ impl StateMachine for Leaderboard {
         self.latest = self.latest.max(*timestamp);
         let reply = if command::is_vote(command) {
             self.apply_command(*position, *timestamp, command).encode()
+        } else if let Some(trim) = TrimKeys::decode(command) {
+            let outcome = trim.map_or(Outcome::Unreadable, |trim| {
+                self.keys.trim(trim);
+                Outcome::BoardChanged
+            });
+            Replies { position: *position, replayed: false, outcomes: Err(outcome) }.encode()
         } else {
             self.apply_change(*position, *timestamp, command).encode()
         };

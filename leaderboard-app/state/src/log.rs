@@ -3,6 +3,8 @@
 pub mod change;
 pub mod command;
 pub mod condition;
+#[doc(hidden)]
+pub mod trim;
 
 /// The versions of commands. Only changes have the later ones.
 pub(crate) const VERSION: u8 = 1;

@@ -13,6 +13,8 @@ pub struct Footprint {
     pub boards: u64,
     /// Idempotency keys, which a capture shares.
     pub keys: u64,
+    /// The part of `keys` that is for large requests, which is never trimmed.
+    pub large_keys: u64,
 }
 
 /// What a change would add to the boards.
@@ -40,7 +42,8 @@ impl Leaderboard {
         let rankings = boards.values().flat_map(BoardState::all_rankings).map(Standings::bytes);
         let boards =
             names.bytes() + size_of::<BoardState>() * boards.len() + rankings.sum::<usize>();
-        Footprint { boards: boards as u64, keys: self.keys().bytes() as u64 }
+        let large_keys = self.keys().batches().large_bytes() as u64;
+        Footprint { boards: boards as u64, keys: self.keys().bytes() as u64, large_keys }
     }
 
     /// What this change would add to the boards as they are now.

@@ -118,18 +118,21 @@ async fn retry_of_an_applied_write_at_full_memory_is_replayed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn updates_under_endless_keys_are_refused_and_deletions_are_not() {
-    let tiny = |settings: &mut NodeSettings| settings.protection.memory_max = Some(LIMIT / 4);
+async fn large_updates_under_endless_keys_are_refused_and_other_writes_are_not() {
+    let tiny = |settings: &mut NodeSettings| settings.protection.memory_max = Some(LIMIT / 2);
     let server = Server::start_in(tempfile::tempdir().unwrap(), tiny).await;
     let scores = vec![json!({ "player": "a", "score": 1 }); 1000];
     let update = format!("POST /v1/boards/default/scores {}", json!({ "scores": scores }));
     let mut key = 0;
     while send(server.client, &update, Some(&format!("k{key}"))).await.status == StatusCode::OK {
         key += 1;
-        assert!(key < 200, "the keys have no bound");
+        assert!(key < 400, "the keys have no bound");
     }
     let refused = send(server.client, &update, Some("next")).await.json();
     assert!(refused["detail"].as_str().unwrap().contains("idempotency keys"), "{refused}");
+    assert!(refused["detail"].as_str().unwrap().contains("at most 20 scores"), "{refused}");
+    let small = format!("POST /v1/boards/default/scores {}", json!({ "scores": scores[..20] }));
+    succeeds(server.client, &small, Some("small")).await;
     succeeds(server.client, &update, Some("k0")).await;
     succeeds(server.client, &update, None).await;
     succeeds(server.client, "DELETE /v1/players/a", Some("last")).await;

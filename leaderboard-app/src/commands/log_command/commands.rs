@@ -3,6 +3,7 @@
 use leaderboard_app_state::board::Submission;
 use leaderboard_app_state::log::change::{Change, Presence};
 use leaderboard_app_state::log::command::{self, AddVote, Command};
+use leaderboard_app_state::log::trim::TrimKeys;
 use leaderboard_app_state::rules::Rules;
 use serde::Serialize;
 
@@ -62,6 +63,10 @@ pub(super) enum CommandField {
         key: Option<String>,
     },
     Turn,
+    TrimKeys {
+        through: u64,
+        count: u64,
+    },
     Compare {
         index: Option<u64>,
         digest: Option<String>,
@@ -99,6 +104,9 @@ pub(super) struct ScoreField {
 
 impl CommandField {
     pub(super) fn of(bytes: &[u8]) -> Result<Self, DecodeError> {
+        if let Some(TrimKeys { through, count }) = TrimKeys::decode(bytes).transpose()? {
+            return Ok(Self::TrimKeys { through: through.0, count });
+        }
         if command::is_vote(bytes) {
             let Command::AddVote(AddVote { board, player, delta, idempotency }) =
                 Command::decode(bytes)?;
@@ -184,6 +192,7 @@ impl CommandField {
                 (format!("remove_player {board} {}", text::word(player)), key)
             }
             Self::Turn => ("turn seasons".to_owned(), &None),
+            Self::TrimKeys { through, .. } => (format!("trim keys through {through}"), &None),
             Self::Compare { index, .. } => {
                 let place = index.map_or("from now on".to_owned(), |index| format!("at {index}"));
                 (format!("compare states {place}"), &None)

@@ -11,7 +11,6 @@ use leaderboard_app_state::types::Player;
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::{Value, json};
-use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::task::{spawn_blocking, yield_now};
 
 use super::export::choice;
@@ -42,14 +41,8 @@ const MEDIA_TYPES: [&str; 8] = [
 /// Maximum number of rows in a response that are listed as refused.
 const LISTED_MAX: usize = 1000;
 
-/// Maximum number of imports at once: each keeps the rows of its file until all are decided.
-const IMPORTS_MAX: usize = 8;
-
 /// How many names are checked before other tasks get their turn, heartbeats among them.
 const NAMES_AT_ONCE: usize = 10_000;
-
-/// Slots for imports. All nodes of a process share them, as they share its memory.
-static IMPORTS: Semaphore = Semaphore::const_new(IMPORTS_MAX);
 
 /// The result of an import.
 #[derive(Serialize, JsonSchema)]
@@ -103,14 +96,14 @@ pub(super) async fn import(api: Arc<Api>, request: Request) -> Result<Response, 
     let season = params.text("season")?;
     season.as_deref().map_or(Ok(()), check_season)?;
     let file = request::read_body(&head.headers, body, writing.deadline).await?;
-    let slot = slot()?;
+    let slot = api.memory.import_slot()?;
     // The slot goes along, because the parser runs on if the client leaves.
     let parsed = spawn_blocking(move || (read(&file, hints), slot)).await;
     let (parsed, _slot) = parsed.map_err(|error| {
         Problem::refused(Code::Internal, format!("The file could not be parsed: {error}."))
     })?;
-    let (rows, bad) = parsed?;
-    let (rows, refused) = meant(&api, writing.deadline, rows).await?;
+    let (mut rows, bad) = parsed?;
+    let refused = keep_meant(&api, writing.deadline, &mut rows).await?;
     let bad = bad.and(refused);
     let has_key = request::idempotency_key(&head.headers)?.is_some();
     let mut refused = RefusedRows::default();
@@ -149,38 +142,32 @@ pub(super) async fn import(api: Arc<Api>, request: Request) -> Result<Response, 
     Ok(last.map_or_else(|| unrecorded(json_response(&imported)), |last| last.answer(&imported)))
 }
 
-/// The rows, each for the player that its sender means, and those whose names are refused.
-async fn meant(
+/// Gives each row the player that its sender means, and takes out those whose names are refused.
+/// It works in place, because the rows take many times the memory of their file.
+async fn keep_meant(
     api: &Api,
     deadline: Deadline,
-    rows: Vec<Row>,
-) -> Result<(Vec<Row>, RefusedRows), Problem> {
-    let (mut good, mut refused) = (Vec::with_capacity(rows.len()), RefusedRows::default());
-    let mut rows = rows.into_iter();
-    while rows.len() > 0 {
+    rows: &mut Vec<Row>,
+) -> Result<RefusedRows, Problem> {
+    let (mut kept, mut refused) = (0, RefusedRows::default());
+    for first in (0..rows.len()).step_by(NAMES_AT_ONCE) {
         let player = |row: &Row| Player::new(&row.player).expect("the reader has checked it");
-        let players = rows.as_slice().iter().take(NAMES_AT_ONCE).map(player).collect();
+        let players = rows[first..].iter().take(NAMES_AT_ONCE).map(player).collect();
         let players = names::for_scores(api, deadline, players).await?;
-        for (player, mut row) in players.into_iter().zip(&mut rows) {
+        for (at, player) in (first..).zip(players) {
             match player {
                 Ok(player) => {
-                    player.as_str().clone_into(&mut row.player);
-                    good.push(row);
+                    player.as_str().clone_into(&mut rows[at].player);
+                    rows.swap(kept, at);
+                    kept += 1;
                 }
-                Err(problem) => refused.add(RefusedRow::of(&row, problem.parts().1)),
+                Err(problem) => refused.add(RefusedRow::of(&rows[at], problem.parts().1)),
             }
         }
         yield_now().await;
     }
-    Ok((good, refused))
-}
-
-/// A slot for an import, until it is dropped.
-fn slot() -> Result<SemaphorePermit<'static>, Problem> {
-    IMPORTS.try_acquire().map_err(|_| {
-        let detail = format!("{IMPORTS_MAX} imports are in progress at this node.");
-        Problem::try_again(Code::Overloaded, detail)
-    })
+    rows.truncate(kept);
+    Ok(refused)
 }
 
 /// The problem that stopped an import after `counted` scores. They stay, so only the same key keeps
@@ -357,13 +344,5 @@ mod tests {
         let (rows, bad) = read(file.join("\n").as_bytes(), Hints::default()).unwrap();
         let kept: Vec<_> = rows.iter().map(|row| row.metadata.as_deref()).collect();
         assert_eq!((kept, bad.count), (vec![Some("[1,2]"); 2], 3));
-    }
-
-    #[test]
-    fn imports_have_slots() {
-        let slots: Vec<_> = (0..IMPORTS_MAX).map(|_| slot().unwrap()).collect();
-        assert_eq!(slot().unwrap_err().parts().0, Code::Overloaded);
-        drop(slots);
-        assert!(slot().is_ok());
     }
 }

@@ -6,8 +6,9 @@
 use std::sync::Arc;
 
 use bytes::BufMut;
-use raft_state_machine::LogPosition;
+use raft_state_machine::{LogIndex, LogPosition};
 
+use super::is_of_import;
 use super::records::{put_outcome, read_outcome};
 use crate::encoding::codec::{self, DecodeError, Reader};
 use crate::encoding::digest::Digest;
@@ -16,7 +17,7 @@ use crate::ranking::by_number::ByNumber;
 use crate::reply::Outcome;
 
 /// The maximum number of scores of a small request.
-const SMALL_MAX: usize = 20;
+pub const SMALL_MAX: usize = 20;
 /// The maximum size of all records of small requests, and of all records of large ones. Every node
 /// needs the same ones. `docs/guarantees.md` says what they have room for.
 const BYTES_MAX: [usize; 2] = [128 << 20, 64 << 20];
@@ -147,6 +148,11 @@ impl BatchRecords {
         self.rooms[0].bytes + self.rooms[1].bytes + self.slots.bytes()
     }
 
+    /// The part of [`BatchRecords::bytes`] that is for large requests.
+    pub(crate) const fn large_bytes(&self) -> usize {
+        self.rooms[1].bytes
+    }
+
     /// All records: those of small requests, and then those of large ones, each with the oldest
     /// first.
     pub(crate) fn iter(&self) -> impl Iterator<Item = &Batch> {
@@ -202,6 +208,24 @@ impl Batches {
         *self.records.slots.get_mut(slot) = Some(Arc::new(batch));
     }
 
+    /// The first record of the small requests, unless it was decided after this entry.
+    pub(super) fn oldest_small_through(&self, index: LogIndex) -> Option<&Batch> {
+        let oldest = self.records.get(slot(0, self.records.rooms[0].first))?;
+        (oldest.position.index <= index).then_some(oldest)
+    }
+
+    /// The part of [`IdempotencyTable::trim`](super::IdempotencyTable::trim) for small requests.
+    pub(super) fn trim(&mut self, through: LogIndex, count: u64, hash: impl Fn(&str) -> u64) {
+        for _ in 0..count.min(self.records.rooms[0].len as u64) {
+            let Some(oldest) = self.oldest_small_through(through) else { break };
+            let kept = is_of_import(&oldest.key).then(|| oldest.clone());
+            self.drop_oldest(0, &hash);
+            if let Some(batch) = kept {
+                self.push(batch, &hash);
+            }
+        }
+    }
+
     fn drop_oldest(&mut self, room: usize, hash: impl Fn(&str) -> u64) {
         let slot = slot(room, self.records.rooms[room].first);
         if let Some(batch) = self.records.slots.get_mut(slot).take() {
@@ -218,7 +242,7 @@ impl Batches {
 mod tests {
     use std::hash::{BuildHasher as _, RandomState};
 
-    use raft_state_machine::{LogIndex, Term};
+    use raft_state_machine::Term;
 
     use super::*;
     use crate::reply::Receipt;

@@ -427,3 +427,51 @@ impl Leaderboard {
         (&mut self.collector, &mut self.names, &self.boards)
     }
 }
+
+/// Applies a request with this many scores under a key.
+fn submit_under(leaderboard: &mut Leaderboard, index: u64, key: &str, scores: usize) -> Replies {
+    let score = Submission { player: "a", score: Score::new(1).unwrap(), metadata: None };
+    let submit = Change::Submit { board: "default", season: None, scores: vec![score; scores] };
+    change(leaderboard, index, Some(key), &Condition::Always, &submit)
+}
+
+#[test]
+fn trim_in_steps_drops_old_keys_but_not_young_large_or_imported_ones() {
+    let import = |prefix: &str, number: u8| format!("import-{prefix}{number:032x}");
+    let requests = [
+        (import("of-", 1), 1, true),
+        (import("", 2), 20, true),
+        ("single".to_owned(), 1, false),
+        ("import-mine".to_owned(), 1, false),
+        (import("", 3), 1, true),
+        ("small".to_owned(), 20, false),
+        ("large".to_owned(), 21, true),
+        ("last old".to_owned(), 2, false),
+        ("young".to_owned(), 1, true),
+        ("young small".to_owned(), 2, true),
+    ];
+    let mut state = Leaderboard::default();
+    for (index, (key, scores, _)) in (1..).zip(&requests) {
+        submit_under(&mut state, index, key, *scores);
+    }
+    let bytes = |state: &Leaderboard| {
+        let mut bytes = Vec::new();
+        state.capture().write(&mut bytes).unwrap();
+        bytes
+    };
+    let (trim, before) = (TrimKeys { through: LogIndex(8), count: 2 }, state.footprint());
+    assert_eq!(TrimKeys::decode(&trim.encode()), Some(Ok(trim)));
+    assert!(TrimKeys::decode(&trim.encode()[..17]).unwrap().is_err());
+    for index in [11, 12] {
+        assert!(state.keys().has_any_through(trim.through));
+        let mut restored = state.restore(&mut &bytes(&state)[..]).unwrap();
+        let entry = AppliedEntry::new(at(index), Timestamp(index), trim.encode());
+        assert_eq!(state.apply(&entry), restored.apply(&entry));
+        assert_eq!((state.digest(), bytes(&state)), (restored.digest(), bytes(&restored)));
+    }
+    assert!(!state.keys().has_any_through(trim.through));
+    assert!(state.footprint().keys < before.keys);
+    for (index, (key, scores, is_kept)) in (13..).zip(&requests) {
+        assert_eq!(submit_under(&mut state, index, key, *scores).replayed, *is_kept, "{key}");
+    }
+}

@@ -15,14 +15,15 @@
 //! | 16 | the fingerprint of the request; only if there is a key |
 //!
 //! No bytes follow. A node that finds an unknown version or kind in its log stops there until it is
-//! upgraded: otherwise its state would differ. So nodes propose a later version, which only
-//! [changes](crate::log::change) have, when all members have said that they know it.
+//! upgraded: otherwise its state would differ. So nodes propose a later version, which votes do
+//! not have, when all members have said that they know it.
 
 use bytes::{BufMut, Bytes};
 use xxhash_rust::xxh3::xxh3_128;
 
 use crate::encoding::codec::{self, DecodeError, Reader};
 use crate::idempotency::{Asked, Idempotency, IdempotencyKey};
+use crate::log::trim::TrimKeys;
 use crate::log::{VERSION, VERSION_2, VERSION_3, change};
 use crate::types::{self, BoardId, Player, Score};
 
@@ -110,14 +111,15 @@ pub(crate) fn is_known(bytes: &[u8]) -> bool {
         [VERSION, kind, ..] => (KIND_ADD_VOTE..=change::KIND_MAX).contains(kind),
         [VERSION_2 | VERSION_3, kind, ..] => (KIND_ADD_VOTE + 1..=change::KIND_MAX).contains(kind),
         [] | [VERSION..=VERSION_3] => true,
-        [_, ..] => false,
+        [_, ..] => TrimKeys::decode(bytes).is_some(),
     }
 }
 
-/// Whether the command is a vote, and not a [`Change`](crate::log::change::Change).
+/// Whether the command is a vote, and not a [`Change`](crate::log::change::Change) or a trim.
 #[doc(hidden)]
 pub fn is_vote(bytes: &[u8]) -> bool {
     !matches!(bytes, [VERSION..=VERSION_3, kind, ..] if *kind > KIND_ADD_VOTE)
+        && TrimKeys::decode(bytes).is_none()
 }
 
 /// A borrowed [`AddVote`]: all that is needed to apply it, without an allocation.
@@ -247,6 +249,7 @@ pub(crate) mod tests {
             (b"\x03\x0b", true),
             (b"\x03\x01", false),
             (b"\x04\x02", false),
+            (b"\x04\x0c", true),
         ] {
             assert_eq!(is_known(command), known, "{command:?}");
         }
