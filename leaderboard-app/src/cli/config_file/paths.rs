@@ -39,7 +39,11 @@ fn choose(
     let is_in_use = |path: &Path| match key {
         // The lock file of a node, the identity in a copy of its directory, or a launcher's file.
         "data-dir" | "data_dir" => {
-            ["LOCK", "IDENTITY", "launcher"].iter().any(|name| may_exist(&path.join(name)))
+            // A directory that this user cannot enter may have another user's data.
+            let may_have = |name: &&str| path.join(name).try_exists().unwrap_or(true);
+            may_exist(path)
+                && !path.is_file()
+                && ["LOCK", "IDENTITY", "launcher"].iter().any(may_have)
         }
         _ => may_exist(path),
     };
