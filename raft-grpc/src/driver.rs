@@ -127,7 +127,8 @@ impl Driver {
             self.node.poll(&mut self.state.output);
             self.hand_on();
             let queues = self.queue_depths();
-            self.publisher.publish(now, &self.node, &self.links, &self.wal, queues);
+            let disk = (&self.wal, self.apply.lacks_room());
+            self.publisher.publish(now, &self.node, &self.links, disk, queues);
             if self.is_drained(now) {
                 break Ok(());
             }

@@ -259,9 +259,9 @@ impl StartError {
     pub fn is_disk_failure(&self) -> bool {
         match self {
             Self::Log(error) => error.is_disk_failure(),
-            Self::Snapshot(Fatal::Disk(WalError::TooManyOpenFiles { .. })) => false,
-            Self::Snapshot(why) => matches!(why, Fatal::Disk(_)),
-            Self::Config(_)
+            Self::Snapshot(Fatal::Disk(why)) => !matches!(why, WalError::TooManyOpenFiles { .. }),
+            Self::Snapshot(_)
+            | Self::Config(_)
             | Self::Tls(_)
             | Self::Restored(_)
             | Self::State(_)

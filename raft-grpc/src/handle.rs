@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::ops::Deref;
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -195,6 +196,9 @@ impl<S: StateMachine> RaftHandle<S> {
         if let Some(machine) = lock.try_read() {
             return checked(machine);
         }
+        if tokio::runtime::Handle::try_current().is_err() {
+            return checked(lock.read().await); // Other executors have no timer for this.
+        }
         checked(timeout_at(deadline, lock.read()).await.map_err(|_| ReadError::Timeout)?)
     }
 
@@ -245,14 +249,19 @@ impl<S: StateMachine> RaftHandle<S> {
         let deadline = deadline_in(self.shared.request_timeout);
         drop(self.read(Consistency::Linearizable).await?);
         let (lock, cluster) = (Arc::clone(&self.shared.machine), self.status().cluster);
-        let capture = tokio::task::spawn_blocking(move || {
+        let capture = move || {
             let machine = Some(lock.blocking_read()).filter(|it| lock.is_intact(it))?;
             let Machine { state, applied, latest } = &*machine;
             let state = state.snapshot();
             Some(Backup { cluster, position: *applied, timestamp: *latest, state, lost: None })
-        });
-        let captured = timeout_at(deadline, capture).await.map_err(|_| ReadError::Timeout)?;
-        unless_cancelled(captured).ok_or(ReadError::ShuttingDown)
+        };
+        // A runtime waits for its own threads when it ends, and the state machine may hang.
+        let (done, captured) = tokio::sync::oneshot::channel();
+        let work = move || drop(done.send(catch_unwind(AssertUnwindSafe(capture))));
+        let _ = std::thread::Builder::new().name("backup".to_owned()).spawn(work);
+        let captured = timeout_at(deadline, captured).await.map_err(|_| ReadError::Timeout)?;
+        let captured = captured.map_err(|_no_thread| ReadError::ShuttingDown)?;
+        captured.unwrap_or_else(|panic| resume_unwind(panic)).ok_or(ReadError::ShuttingDown)
     }
 
     /// `Some` once a file of this node's log, or its directory, was deleted, moved or replaced. The
@@ -458,21 +467,22 @@ impl<S: StateMachine> RaftHandle<S> {
     /// keeps its files open, as long as any handle does. Waits for all [`ReadGuard`]s. Later reads
     /// fail with [`ReadError::ShuttingDown`].
     ///
-    /// `None` if another call takes it, or if it hangs and the node has stopped without it.
+    /// `None` if another call takes it, if it has failed or panicked within a batch, or if it hangs
+    /// and the node has stopped without it. Start another node with it only if
+    /// [`StateMachine::saved`] tells what it has applied: the node applies all later entries.
     pub async fn take_state(&self) -> Option<S> {
         self.shutdown().await;
         if self.shared.applied.has_changed().is_ok() {
             return None; // The apply thread has not ended.
         }
         let lock = Arc::clone(&self.shared.machine);
-        let take = move || lock.take().map(|machine| machine.state);
-        unless_cancelled(tokio::task::spawn_blocking(take).await)
+        let take = move || {
+            let is_intact = lock.is_intact(&lock.blocking_read());
+            lock.take().filter(|_| is_intact).map(|machine| machine.state)
+        };
+        let taken = tokio::task::spawn_blocking(take).await;
+        taken.unwrap_or_else(|error| resume_unwind(error.try_into_panic().ok()?))
     }
-}
-
-/// The result of a blocking task. Passes its panic on.
-fn unless_cancelled<T>(ended: Result<Option<T>, tokio::task::JoinError>) -> Option<T> {
-    ended.unwrap_or_else(|error| std::panic::resume_unwind(error.try_into_panic().ok()?))
 }
 
 /// The deadline after `timeout`, which is capped at a year so that the sum cannot overflow.

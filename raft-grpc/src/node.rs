@@ -228,7 +228,7 @@ impl Recovered {
         let Self {
             group, stop_tokens, clock, senders, inbox, applied, wal, mut node, lost, ..
         } = self;
-        let StopTokens { draining, stopped } = stop_tokens;
+        let StopTokens { draining, stopped } = stop_tokens.clone();
         let Stages { machine, base, apply, snapshots, state_length_min } = stages;
         node.assume_snapshot_length(state_length_min);
         let orders = Orders::new(senders.orders.clone());
@@ -273,14 +273,8 @@ impl Recovered {
             watchdog: Watchdog::new(config.election_timeout),
             state: DriverState::starting_at(base, config.segment_bytes),
         };
-        let ending = Ending {
-            group,
-            draining: draining.clone(),
-            network: Arc::clone(network),
-            is_alone,
-            stopped: stopped.clone(),
-        };
-        let task = ending.spawn(driver);
+        let task =
+            Ending { group, stop_tokens, network: Arc::clone(network), is_alone }.spawn(driver);
         let shared = Shared {
             time: Arc::clone(&network.links.time),
             machine,
@@ -447,11 +441,10 @@ async fn open_log(
 /// The parts of a node that must be stopped in order.
 struct Ending {
     group: GroupId,
-    draining: CancellationToken,
+    stop_tokens: StopTokens,
     network: Arc<Network>,
     /// Whether the network stops with this group.
     is_alone: bool,
-    stopped: CancellationToken,
 }
 
 impl Ending {
@@ -469,7 +462,7 @@ impl Ending {
     /// Waits for the driver, which ends when it has drained, and then stops the rest.
     async fn supervise(self, driver: JoinHandle<Result<(), Fatal>>) -> Result<(), Fatal> {
         // Callers that wait for the end must be released even if this task is dropped.
-        let _stopped = self.stopped.drop_guard();
+        let _stopped = self.stop_tokens.stopped.drop_guard();
         let end = match driver.await {
             Ok(end) => end,
             Err(error) if error.is_panic() => Err(Fatal::Bug),
@@ -477,7 +470,7 @@ impl Ending {
         };
         // Stale reads go on without the log, so that the program can save the state.
         if !matches!(end, Err(Fatal::Disk(WalError::Missing { .. }))) {
-            self.draining.cancel();
+            self.stop_tokens.draining.cancel();
         }
         self.network.groups.close(self.group);
         if self.is_alone {

@@ -98,7 +98,7 @@ fn serialize_id<S: serde::Serializer>(id: &Option<DirectoryId>, to: S) -> Result
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
 #[non_exhaustive]
 pub struct LogStatus {
-    /// Whether the disk has space. While it has none, a leader refuses proposals and a follower
+    /// Whether the disk has space, and that of the state machine if it has its own. While it has none, a leader refuses proposals and a follower
     /// accepts no commands.
     pub space: Space,
     /// The last entry that this node may have acknowledged and then lost from its disk. Until its
@@ -298,7 +298,7 @@ impl Publisher {
         now: Moment,
         node: &Node,
         links: &Links,
-        wal: &Wal,
+        (wal, is_full): (&Wal, bool),
         queues: QueueDepths,
     ) {
         let next = self.last.after(PUBLISH_INTERVAL);
@@ -315,7 +315,10 @@ impl Publisher {
             raft.leader.is_some_and(|leader| leader == raft.id || links.time.hears(leader));
         let was_removed = was_removed(&raft);
         self.due = (!is_led || was_removed).then(|| now.after(SILENCE_INTERVAL));
-        let log = LogStatus::of(wal, self.lost, &raft);
+        let mut log = LogStatus::of(wal, self.lost, &raft);
+        if is_full {
+            log.space = Space::Low;
+        }
         self.gauges.tell(&raft);
         if self.status.borrow().peers != peers {
             self.tell_links(&peers);

@@ -299,7 +299,7 @@ impl Forwarder {
             }
             Tried::Answered(_) | Tried::Refused(_) => match tried.trouble() {
                 Some(StatusCode::GATEWAY_TIMEOUT) if had_its_time => {
-                    tries.late.push(attempt.late())
+                    tries.late.push(attempt.late());
                 }
                 Some(StatusCode::GATEWAY_TIMEOUT) | None => attempt.answered(),
                 Some(status) => {

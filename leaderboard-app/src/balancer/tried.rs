@@ -76,9 +76,11 @@ impl Tried {
     /// nothing.
     pub(super) fn may_have_cost_work(&self) -> bool {
         match self {
-            Self::Answered(_) | Self::Misdirected(_) | Self::Unreachable(_) => false,
-            // A failover must not fail for the budget.
-            Self::Overtaken(_) => false,
+            // An overtaken try has, but a failover must not fail for the budget.
+            Self::Answered(_)
+            | Self::Misdirected(_)
+            | Self::Unreachable(_)
+            | Self::Overtaken(_) => false,
             Self::Broken(_) | Self::Stalled => true,
             Self::Refused(refused) => {
                 let at_the_door = refused.response.status() == StatusCode::SERVICE_UNAVAILABLE

@@ -231,7 +231,7 @@ impl RankingArgs {
 
     fn show(&self, said: &RawValue, marked: Option<&str>) -> Result<(), Failure> {
         if self.output == Output::Json {
-            say(&one_line(&said));
+            say(&one_line(said));
             return Ok(());
         }
         let Rows { of, rows: players } =

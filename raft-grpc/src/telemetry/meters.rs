@@ -235,7 +235,7 @@ fn warn_without_recorder() {
 }
 
 fn describe() {
-    use metrics::{describe_counter, describe_gauge, describe_histogram};
+    use metrics::{describe_counter, describe_gauge};
     static ONCE: Once = Once::new();
     ONCE.call_once(|| {
         warn_without_recorder();
@@ -284,29 +284,28 @@ fn describe() {
             "raft_certificate_expires_timestamp_seconds",
             "When the certificate of this node expires, in seconds since 1970; only there with TLS"
         );
-        describe_histogram!(
-            "raft_proposal_seconds",
-            Unit::Seconds,
-            "Time from a proposal until it was applied, including forwarding"
-        );
-        describe_counter!(
-            "raft_proposals_failed_total",
-            "Failed proposals, by outcome"
-        );
-        describe_histogram!(
-            "raft_read_index_seconds",
-            Unit::Seconds,
-            "Time that linearizable reads waited before they could start"
-        );
-        describe_histogram!(
-            "apply_seconds",
-            Unit::Seconds,
-            "Time to apply entries that were committed together"
-        );
-        describe_histogram!(
-            "snapshot_seconds",
-            Unit::Seconds,
-            "Time to write a snapshot"
-        );
+        describe_work();
     });
+}
+
+/// Describes the metrics of requests and of the state machine.
+fn describe_work() {
+    use metrics::{describe_counter, describe_histogram};
+    describe_histogram!(
+        "raft_proposal_seconds",
+        Unit::Seconds,
+        "Time from a proposal until it was applied, including forwarding"
+    );
+    describe_counter!("raft_proposals_failed_total", "Failed proposals, by outcome");
+    describe_histogram!(
+        "raft_read_index_seconds",
+        Unit::Seconds,
+        "Time that linearizable reads waited before they could start"
+    );
+    describe_histogram!(
+        "apply_seconds",
+        Unit::Seconds,
+        "Time to apply entries that were committed together"
+    );
+    describe_histogram!("snapshot_seconds", Unit::Seconds, "Time to write a snapshot");
 }
