@@ -26,6 +26,8 @@ mod limit;
 
 /// How often the state is measured, apart from writes near the limit.
 const INTERVAL: Duration = Duration::from_secs(1);
+/// With more boards, refused writes wait for that measurement: each of their own would delay heartbeats.
+const MEASURED_BOARDS_MAX: usize = 1000;
 /// The room for the program, its threads, connections and buffers.
 const BASE_BYTES: u64 = 48 << 20;
 /// The memory of a new line with its name, and that of a new board, roughly.
@@ -222,7 +224,9 @@ pub(super) async fn admit<'a>(
         if key.is_some_and(|key| state.keys().knows(key)) {
             return admitted(0);
         }
-        (state.growth_by(change), state.footprint())
+        let (usage, last) = *memory.last();
+        let is_costly = usage.full && state.boards().nth(MEASURED_BOARDS_MAX).is_some();
+        (state.growth_by(change), if is_costly { last } else { state.footprint() })
     };
     let usage = measured(api, footprint);
     let fits = usage.admits(growth, memory.pending.load(Relaxed));
