@@ -28,11 +28,6 @@ pub enum Growth {
     New,
 }
 
-/// The memory of an `Arc` with this many bytes: its counts, and the allocator's rounding.
-pub(crate) const fn allocated(bytes: usize) -> usize {
-    24 + bytes + bytes / 8
-}
-
 impl Leaderboard {
     /// Estimates the memory of the state. The time depends on the number of boards and seasons.
     #[doc(hidden)]

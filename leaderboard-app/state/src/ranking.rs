@@ -7,3 +7,8 @@ pub mod names;
 pub mod ordered_index;
 pub mod place;
 pub mod standings;
+
+/// The memory of an `Arc` with this many bytes: its counts, and the allocator's rounding.
+pub(crate) const fn allocated(bytes: usize) -> usize {
+    24 + bytes + bytes / 8
+}

@@ -10,7 +10,7 @@ use std::hash::{BuildHasher as _, RandomState};
 use std::sync::Arc;
 
 use crate::hash_index::HashIndex;
-use crate::memory::allocated;
+use crate::ranking::allocated;
 use crate::ranking::by_number::ByNumber;
 
 /// A name of up to 16 bytes, padded with zeros, which no name contains; or [`IS_LONG`] for a

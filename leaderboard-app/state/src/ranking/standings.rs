@@ -9,7 +9,7 @@ use raft_state_machine::LogIndex;
 use crate::discard::discard;
 use crate::encoding::codec;
 use crate::encoding::digest::Digest;
-use crate::memory::allocated;
+use crate::ranking::allocated;
 use crate::ranking::by_number::ByNumber;
 use crate::ranking::history::{Change, History, Recent};
 use crate::ranking::names::{Names, Texts};
