@@ -34,7 +34,6 @@ use xxhash_rust::xxh3::xxh3_128_with_seed;
 use crate::encoding::codec;
 use crate::encoding::digest::Digest;
 use crate::hash_index::HashIndex;
-use crate::log::trim::TrimKeys;
 use crate::reply::Outcome;
 
 mod batches;
@@ -349,7 +348,7 @@ impl IdempotencyTable {
         self.digest.add(&batch.hashed());
     }
 
-    /// Whether a [`TrimKeys`] up to this entry would find a record.
+    /// Whether a trim up to this entry would find a record.
     #[doc(hidden)]
     #[must_use]
     pub fn has_any_through(&self, index: LogIndex) -> bool {
@@ -357,7 +356,7 @@ impl IdempotencyTable {
     }
 
     /// Drops old records. Those of imports go to the end of their queue, out of the way.
-    pub(crate) fn trim(&mut self, TrimKeys { through, count }: TrimKeys) {
+    pub(crate) fn trim(&mut self, through: LogIndex, count: u64) {
         for _ in 0..count.min(self.len() as u64) {
             let Some(record) = self.oldest_through(through) else { break };
             let Record { key, fingerprint, timestamp, decision } = record;

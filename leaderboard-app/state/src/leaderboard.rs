@@ -17,6 +17,7 @@ use raft_state_machine::{
 use crate::agreement::Agreement;
 use crate::board::{Board, BoardState, By, DROPPED_AT_ONCE, Submission};
 use crate::board_time::BoardTime;
+use crate::collector::Collector;
 use crate::discard::discard;
 use crate::encoding::digest::{Digest, Mark};
 use crate::idempotency::{self, Asked, Decision, IdempotencyTable, Known, Limits};
@@ -25,7 +26,6 @@ use crate::log::command::{self, Vote};
 use crate::log::condition::Condition;
 use crate::log::trim::TrimKeys;
 use crate::log::{VERSION, VERSION_2};
-use crate::ranking::collector::Collector;
 use crate::ranking::history::Recent;
 use crate::ranking::names::Names;
 use crate::ranking::standings::Standings;
@@ -540,7 +540,7 @@ impl StateMachine for Leaderboard {
             self.apply_command(*position, *timestamp, command).encode()
         } else if let Some(trim) = TrimKeys::decode(command) {
             let outcome = trim.map_or(Outcome::Unreadable, |trim| {
-                self.keys.trim(trim);
+                self.keys.trim(trim.through, trim.count);
                 Outcome::BoardChanged
             });
             Replies { position: *position, replayed: false, outcomes: Err(outcome) }.encode()

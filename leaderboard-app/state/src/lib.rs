@@ -22,6 +22,7 @@ pub mod board;
 #[doc(hidden)]
 pub mod board_time;
 pub mod calendar;
+mod collector;
 mod discard;
 pub mod encoding;
 mod hash_index;
