@@ -161,7 +161,7 @@ impl Round {
         let text = format!("{silent} of {} do not answer", self.lines.len());
         let mut found = Vec::from_iter((silent > 0).then(|| Kind::Lasting.of(text)));
         found.extend(problems(&Vec::from_iter(&self.views), &Vec::from_iter(&before.views)));
-        if found.iter().all(|finding| finding.kind == Kind::Note) {
+        if found.iter().all(|it| matches!(it.kind, Kind::Note | Kind::AllowsRestart)) {
             found.extend(survey::unseen(&self.views).iter().map(|member| {
                 Kind::Note.of(format!(
                     "node {} cannot be asked from here, so only the others' view of it counts: \
