@@ -167,8 +167,8 @@ impl Forwarder {
             // Only the cluster that may have applied a write knows its key.
             if !(tries.may_be_applied && has_cluster) {
                 let choice = self.nodes.choice();
-                tries.is_unconfirmed =
-                    request.is_write() && choice.as_ref().is_some_and(|it| !it.is_confirmed);
+                tries.is_unconfirmed = request.needs_confirmed_cluster()
+                    && choice.as_ref().is_some_and(|it| !it.is_confirmed);
                 let cluster =
                     choice.map(|it| if tries.is_unconfirmed { NO_CLUSTER } else { it.id });
                 has_cluster = cluster.is_some() && !tries.is_unconfirmed;
@@ -415,7 +415,7 @@ struct Tries {
     /// The next try counts against the retry budget.
     next_counts: bool,
     budget_is_spent: bool,
-    /// This is a write, and the cluster was not confirmed at its last try.
+    /// The request needs a confirmed cluster, and there was none at its last try.
     is_unconfirmed: bool,
     /// An idempotency key does not keep nodes from applying the request twice.
     no_key_helps: bool,

@@ -54,6 +54,11 @@ impl ClientRequest {
         matches!(self.kind, Kind::Write | Kind::Upload | Kind::Order)
     }
 
+    /// Whether the request is a write, or asks whether writes can be served.
+    pub(super) fn needs_confirmed_cluster(&self) -> bool {
+        self.is_write() || self.target == crate::routes::READYZ.pattern
+    }
+
     /// Whether the leader answers the request with less work than other nodes.
     pub(super) fn is_for_leader(&self) -> bool {
         let parameters = || self.target.query().into_iter().flat_map(|query| query.split('&'));

@@ -46,6 +46,8 @@ struct Round {
     lines: Vec<Report>,
     /// The views of these nodes and of the other members.
     views: Vec<ClusterView>,
+    /// The only given address is that of a balancer which refuses writes.
+    refuses_writes: bool,
 }
 
 /// Shows the status once, now or after `--wait`, or repeatedly with `--watch`.
@@ -152,7 +154,11 @@ impl Round {
             lines.map(|it| it.endpoint.as_str()).collect::<Vec<_>>()
         });
         let views = survey::complete(client, given, &answered, &silent).await;
-        Self { lines, views }
+        let refuses_writes = match (&answered[..], &silent[..]) {
+            ([only], []) => survey::refuses_writes(client, only).await,
+            _ => false,
+        };
+        Self { lines, views, refuses_writes }
     }
 
     /// What these answers reveal. `before` has the answers from a moment ago.
@@ -160,6 +166,9 @@ impl Round {
         let silent = self.lines.iter().filter(|line| line.said.is_err()).count();
         let text = format!("{silent} of {} do not answer", self.lines.len());
         let mut found = Vec::from_iter((silent > 0).then(|| Kind::Lasting.of(text)));
+        let text = "the balancer refuses writes, because too few of its nodes answer: start them, \
+            or take outdated addresses out of its --nodes";
+        found.extend(self.refuses_writes.then(|| Kind::Temporary.of(text.to_owned())));
         found.extend(problems(&Vec::from_iter(&self.views), &Vec::from_iter(&before.views)));
         if found.iter().all(|it| matches!(it.kind, Kind::Note | Kind::AllowsRestart)) {
             found.extend(survey::unseen(&self.views).iter().map(|member| {

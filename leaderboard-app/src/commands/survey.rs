@@ -62,6 +62,13 @@ async fn overview(client: &Client, at: &str) -> Vec<ClusterView> {
     nodes.filter_map(|node| serde_json::from_value(node["cluster"].clone()).ok()).collect()
 }
 
+/// Whether a balancer answers at this address that has not confirmed its cluster.
+pub(super) async fn refuses_writes(client: &Client, at: &str) -> bool {
+    let said = client.ask_at(at, &Method::GET, "/lb/cluster", None, None, client.timeout).await;
+    let balancer = &said.unwrap_or_default()["balancer"];
+    balancer["cluster_id"].is_string() && balancer["cluster_confirmed"] == false
+}
+
 /// Adds the views of unseen members. Seen from here, an address may belong to another cluster.
 fn add_members(views: &mut Vec<ClusterView>, found: impl Iterator<Item = ClusterView>) {
     for view in found {

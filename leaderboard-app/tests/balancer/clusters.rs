@@ -134,6 +134,7 @@ async fn stranger_that_answers_alone_at_the_start_gets_no_writes() {
     let refused = front.post("/add_vote?player=a", "").await;
     assert_eq!((refused.status, other.votes()), (503, 0));
     assert!(refused.text().contains("outdated addresses"), "{}", refused.text());
+    assert_eq!(front.get("/readyz").await.status, 503);
 
     [0, 2].into_iter().for_each(|at| addresses[at].give_to(Some(&own)));
     let noticing = async { while foreign(&front).await != [false, true, false] {} };

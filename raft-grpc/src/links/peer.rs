@@ -59,6 +59,9 @@ const MESSAGE_OVERHEAD_BYTES: u64 = 64;
 /// added.
 const FORMER_MEMBER_KEPT: Duration = Duration::from_secs(10);
 
+/// How long the status shows a stall after it has ended.
+const STALL_REMEMBERED: Duration = Duration::from_secs(5);
+
 /// The status of one outgoing link.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
@@ -128,6 +131,7 @@ struct LinkState {
     urgent: ReceiptTimer,
     entries: ReceiptTimer,
     pieces: ReceiptTimer,
+    stalled_at: Mutex<Option<Instant>>,
     /// Ends the pause before the next attempt, because that is now likely to succeed.
     wake: Notify,
 }
@@ -145,6 +149,7 @@ impl LinkState {
             urgent: ReceiptTimer::default(),
             entries: ReceiptTimer::default(),
             pieces: ReceiptTimer::default(),
+            stalled_at: Mutex::default(),
             wake: Notify::new(),
         }
     }
@@ -164,6 +169,16 @@ impl LinkState {
     fn is_stalled(&self) -> bool {
         let is_stalled = |timer: &ReceiptTimer| timer.is_stalled_beside(&self.urgent);
         *self.connected.borrow() && (is_stalled(&self.entries) || is_stalled(&self.pieces))
+    }
+
+    /// Whether the link was stalled lately. The peer closes a stalled connection, and the next one
+    /// takes a while to prove stalled too.
+    fn was_stalled(&self) -> bool {
+        let mut stalled_at = self.stalled_at.lock().unwrap_or_else(PoisonError::into_inner);
+        if self.is_stalled() {
+            *stalled_at = Some(Instant::now());
+        }
+        *self.connected.borrow() && stalled_at.is_some_and(|at| at.elapsed() < STALL_REMEMBERED)
     }
 
     fn drop_one(&self) {
@@ -344,7 +359,7 @@ impl Links {
                 note: known.note,
                 connected: *link.state.connected.borrow(),
                 error: link.state.error().clone(),
-                stalled: link.state.is_stalled(),
+                stalled: link.state.was_stalled(),
                 dropped: link.state.dropped.load(Ordering::Relaxed),
                 clock_ahead_seconds: clocks.get(&id).map(|ahead| ahead / 1000),
             }
