@@ -53,6 +53,7 @@ mod server;
 mod session;
 mod status;
 mod tried;
+mod tries;
 mod trunk_slot;
 
 use std::future::Future;

@@ -17,7 +17,7 @@ use metrics::Histogram;
 use raft_core::{
     DirectoryId, Entry, LogIndex, LogPosition, Node, NodeId, Payload, Snapshot, Timestamp,
 };
-use raft_state_machine::{AppliedEntry, NoRoom, RESPONSE_BYTES_MAX, StateMachine};
+use raft_state_machine::{AppliedEntry, RESPONSE_BYTES_MAX, StateMachine};
 use raft_wal::SnapshotStore;
 use tokio::sync::watch;
 
@@ -27,6 +27,9 @@ use crate::inbox::pending::Applied;
 use crate::inbox::pending::{Answer, Waiter};
 use crate::saved_state::{self, Captured};
 use crate::state_lock::{StateLock, Writing};
+use restore::restore;
+
+mod restore;
 
 /// After this many entries the thread releases the lock, so that readers get access.
 const ENTRIES_PER_LOCK: usize = 512;
@@ -424,50 +427,6 @@ impl Room {
             tracing::info!(target: "raft_grpc::apply", %node, "the state machine has room again");
         }
         Ok(Some(done))
-    }
-}
-
-/// Restores the state from a snapshot in the store. Fails if `stopping` is set meanwhile.
-fn restore<S: StateMachine>(
-    state: &S,
-    store: &SnapshotStore,
-    snapshot: &Snapshot,
-    stopping: Option<&AtomicBool>,
-) -> Result<S, Fatal> {
-    let position = snapshot.base.position;
-    let refuse = |error| Fatal::Restore { position, error };
-    saved_state::check_content(snapshot.id())?;
-    let reader = store.open(snapshot.id())?.ok_or_else(|| refuse("it is gone".into()))?;
-    let mut reader = UntilStopped { reader, stopping, failed: false };
-    let restored = match catching("restore", || state.restore(&mut reader))? {
-        Err(error) if is_no_room(&*error) => return Err(Fatal::State(NoRoom::default().into())),
-        restored => restored.map_err(refuse)?,
-    };
-    if reader.failed {
-        // The state machine has read only a part of the snapshot and takes it for the whole.
-        return Err(refuse("a read failed, and the state machine took that for the end".into()));
-    }
-    Ok(restored)
-}
-
-/// A reader that fails once the node stops.
-struct UntilStopped<'a, R> {
-    reader: R,
-    stopping: Option<&'a AtomicBool>,
-    /// A read has failed, for whatever reason.
-    failed: bool,
-}
-
-impl<R: io::Read> io::Read for UntilStopped<'_, R> {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let outcome = if self.stopping.is_some_and(|stopping| stopping.load(Ordering::Relaxed)) {
-            Err(io::Error::other("the node stops"))
-        } else {
-            self.reader.read(buffer)
-        };
-        let interrupted = |error: &io::Error| error.kind() == io::ErrorKind::Interrupted;
-        self.failed |= outcome.as_ref().is_err_and(|error| !interrupted(error));
-        outcome
     }
 }
 

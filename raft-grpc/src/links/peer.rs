@@ -10,15 +10,14 @@ mod answer;
 mod bulk;
 mod lane;
 mod linger;
+mod state;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use std::time::Duration;
 
-use metrics::Counter;
 use raft_core::{Envelope, GroupId, Membership, Message, NodeId};
-use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::TaskTracker;
@@ -37,9 +36,9 @@ use crate::links::receipts::ReceiptTimer;
 use crate::links::wire;
 use crate::links::wire::peer_request::Content as Request;
 use crate::queue::Weigh;
-use crate::telemetry::meters::dropped_messages;
 pub(crate) use answer::Answer;
 use lane::{Heartbeats, Lane};
+use state::LinkState;
 
 /// The limits of one group's queue for one peer: twice what raft-core sends to a peer without an
 /// acknowledgement.
@@ -58,9 +57,6 @@ const MESSAGE_OVERHEAD_BYTES: u64 = 64;
 /// nothing. The node may still have to learn that it was removed, or this node that the other was
 /// added.
 const FORMER_MEMBER_KEPT: Duration = Duration::from_secs(10);
-
-/// How long the status shows a stall after it has ended.
-const STALL_REMEMBERED: Duration = Duration::from_secs(5);
 
 /// The status of one outgoing link.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -114,77 +110,6 @@ struct Link {
     former_since: Option<Instant>,
     /// Ends the link's tasks when it is dropped.
     _stop: DropGuard,
-}
-
-#[derive(Debug)]
-struct LinkState {
-    connected: watch::Sender<bool>,
-    dropped: AtomicU64,
-    dropped_meter: Counter,
-    /// Whether the peer has sent something lately.
-    heard: AtomicBool,
-    /// The reason why the peer refuses this node, as the peer words it.
-    refusal: Mutex<Option<Refused>>,
-    answer: Mutex<Answer>,
-    error: Mutex<Option<String>>,
-    /// The timer of each [`Lane`].
-    urgent: ReceiptTimer,
-    entries: ReceiptTimer,
-    pieces: ReceiptTimer,
-    stalled_at: Mutex<Option<Instant>>,
-    /// Ends the pause before the next attempt, because that is now likely to succeed.
-    wake: Notify,
-}
-
-impl LinkState {
-    fn new(peer: NodeId) -> Self {
-        Self {
-            connected: watch::Sender::new(false),
-            dropped: AtomicU64::new(0),
-            dropped_meter: dropped_messages(peer),
-            heard: AtomicBool::new(false),
-            refusal: Mutex::default(),
-            answer: Mutex::default(),
-            error: Mutex::default(),
-            urgent: ReceiptTimer::default(),
-            entries: ReceiptTimer::default(),
-            pieces: ReceiptTimer::default(),
-            stalled_at: Mutex::default(),
-            wake: Notify::new(),
-        }
-    }
-
-    fn refusal(&self) -> MutexGuard<'_, Option<Refused>> {
-        self.refusal.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn answer(&self) -> MutexGuard<'_, Answer> {
-        self.answer.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn error(&self) -> MutexGuard<'_, Option<String>> {
-        self.error.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn is_stalled(&self) -> bool {
-        let is_stalled = |timer: &ReceiptTimer| timer.is_stalled_beside(&self.urgent);
-        *self.connected.borrow() && (is_stalled(&self.entries) || is_stalled(&self.pieces))
-    }
-
-    /// Whether the link was stalled lately. The peer closes a stalled connection, and the next one
-    /// takes a while to prove stalled too.
-    fn was_stalled(&self) -> bool {
-        let mut stalled_at = self.stalled_at.lock().unwrap_or_else(PoisonError::into_inner);
-        if self.is_stalled() {
-            *stalled_at = Some(Instant::now());
-        }
-        *self.connected.borrow() && stalled_at.is_some_and(|at| at.elapsed() < STALL_REMEMBERED)
-    }
-
-    fn drop_one(&self) {
-        self.dropped.fetch_add(1, Ordering::Relaxed);
-        self.dropped_meter.increment(1);
-    }
 }
 
 impl Links {

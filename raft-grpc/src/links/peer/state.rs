@@ -1,0 +1,89 @@
+//! The state of a link, shared by the tasks of its connections.
+
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use metrics::Counter;
+use raft_core::NodeId;
+use tokio::sync::{Notify, watch};
+use tokio::time::Instant;
+
+use super::Answer;
+use crate::links::handshake::Refused;
+use crate::links::receipts::ReceiptTimer;
+use crate::telemetry::meters::dropped_messages;
+
+/// How long the status shows a stall after it has ended.
+const STALL_REMEMBERED: Duration = Duration::from_secs(5);
+
+#[derive(Debug)]
+pub(super) struct LinkState {
+    pub(super) connected: watch::Sender<bool>,
+    pub(super) dropped: AtomicU64,
+    pub(super) dropped_meter: Counter,
+    /// Whether the peer has sent something lately.
+    pub(super) heard: AtomicBool,
+    /// The reason why the peer refuses this node, as the peer words it.
+    pub(super) refusal: Mutex<Option<Refused>>,
+    pub(super) answer: Mutex<Answer>,
+    pub(super) error: Mutex<Option<String>>,
+    /// The timer of each lane.
+    pub(super) urgent: ReceiptTimer,
+    pub(super) entries: ReceiptTimer,
+    pub(super) pieces: ReceiptTimer,
+    pub(super) stalled_at: Mutex<Option<Instant>>,
+    /// Ends the pause before the next attempt, because that is now likely to succeed.
+    pub(super) wake: Notify,
+}
+
+impl LinkState {
+    pub(super) fn new(peer: NodeId) -> Self {
+        Self {
+            connected: watch::Sender::new(false),
+            dropped: AtomicU64::new(0),
+            dropped_meter: dropped_messages(peer),
+            heard: AtomicBool::new(false),
+            refusal: Mutex::default(),
+            answer: Mutex::default(),
+            error: Mutex::default(),
+            urgent: ReceiptTimer::default(),
+            entries: ReceiptTimer::default(),
+            pieces: ReceiptTimer::default(),
+            stalled_at: Mutex::default(),
+            wake: Notify::new(),
+        }
+    }
+
+    pub(super) fn refusal(&self) -> MutexGuard<'_, Option<Refused>> {
+        self.refusal.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn answer(&self) -> MutexGuard<'_, Answer> {
+        self.answer.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn error(&self) -> MutexGuard<'_, Option<String>> {
+        self.error.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn is_stalled(&self) -> bool {
+        let is_stalled = |timer: &ReceiptTimer| timer.is_stalled_beside(&self.urgent);
+        *self.connected.borrow() && (is_stalled(&self.entries) || is_stalled(&self.pieces))
+    }
+
+    /// Whether the link was stalled lately. The peer closes a stalled connection, and the next one
+    /// takes a while to prove stalled too.
+    pub(super) fn was_stalled(&self) -> bool {
+        let mut stalled_at = self.stalled_at.lock().unwrap_or_else(PoisonError::into_inner);
+        if self.is_stalled() {
+            *stalled_at = Some(Instant::now());
+        }
+        *self.connected.borrow() && stalled_at.is_some_and(|at| at.elapsed() < STALL_REMEMBERED)
+    }
+
+    pub(super) fn drop_one(&self) {
+        self.dropped.fetch_add(1, Ordering::Relaxed);
+        self.dropped_meter.increment(1);
+    }
+}
