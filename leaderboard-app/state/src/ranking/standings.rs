@@ -555,6 +555,11 @@ pub struct CapturedScores {
 }
 
 impl CapturedScores {
+    /// All lines in order.
+    pub fn rows(&self) -> impl Iterator<Item = Row<'_>> {
+        self.standings.rows_after(&self.names, 0)
+    }
+
     /// The lines alone. O(n).
     #[must_use]
     pub fn into_lines(self) -> Lines {
