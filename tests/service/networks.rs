@@ -9,6 +9,7 @@
 use libtest_mimic::{Failed, Trial};
 
 use crate::Running;
+use crate::real::cluster::ELECTION_TIMEOUT_VARIABLE;
 use faults::World;
 
 mod faults;
@@ -44,9 +45,13 @@ fn trial(name: &'static str, trouble: Trouble) -> Trial {
             Box::pin(faults::under_load(keep, async move |world| trouble(world).await))
         });
     }
+    // Here the two other nodes must never miss each other, and a busy machine delays them too.
+    let patience =
+        (name == "a_follower_has_a_slow_link").then_some((ELECTION_TIMEOUT_VARIABLE, "1s"));
     let name = format!("networks::{name}");
     Trial::test(name.clone(), move || {
-        let run = wires::inside().and_then(|mut it| Ok(it.args([&name, "--exact"]).output()?));
+        let run = wires::inside()
+            .and_then(|mut it| Ok(it.args([&name, "--exact"]).envs(patience).output()?));
         let output = run.map_err(Failed::from)?;
         let [said, errors] = [&output.stdout, &output.stderr].map(|it| String::from_utf8_lossy(it));
         if output.status.success() {

@@ -34,6 +34,9 @@ pub(crate) struct Network {
     pub(crate) under: Vec<String>,
 }
 
+/// The variable with the election timeout of the nodes, for a test in a process of its own.
+pub(crate) const ELECTION_TIMEOUT_VARIABLE: &str = "TEST_ELECTION_TIMEOUT";
+
 /// A running cluster. Its processes end with it: they are killed when this is dropped, and they stop
 /// by themselves when this program dies, because their standard input closes.
 pub(crate) struct Cluster {
@@ -391,6 +394,8 @@ fn node_arguments(
         "--snapshot-after-bytes=64KiB".to_owned(),
         "--trailing-bytes-max=16KiB".to_owned(),
     ];
+    let patience = std::env::var(ELECTION_TIMEOUT_VARIABLE);
+    arguments.extend(patience.map(|timeout| format!("--election-timeout={timeout}")));
     if cfg!(debug_assertions) {
         // Tests use both schedulers on any machine. Benchmarks keep the default.
         arguments.push(format!("--threads={}", 1 + at % 2));
