@@ -108,7 +108,7 @@ groups:
           summary: "{{ $labels.instance }} does not answer"
           action: Restart it. If its disk is lost, remove the node and add a new one. If a second node fails, the cluster may stop.
 
-      # A link that loses large packets seems to work for a moment after each new connection.
+      # An average, so that a link which keeps failing and returning counts too.
       - alert: LeaderboardLinkDown
         expr: avg_over_time(raft_peer_up[2m]) < 0.75
         for: 3m

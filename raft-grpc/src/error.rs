@@ -295,7 +295,7 @@ pub enum Fatal {
     #[error("the state machine panicked in {during}: {message}")]
     #[non_exhaustive]
     Panicked {
-        /// What it was doing, for people to read.
+        /// The operation that it was in, for people to read.
         during: &'static str,
         /// The message of the panic.
         message: String,

@@ -30,7 +30,7 @@ const UNSYNCED_MAX: usize = 64 << 20;
 /// The size of a batch in the database, beside the commands.
 const BATCH_BYTES: usize = 16 << 10;
 
-/// What must stay free on the disk, for the pages that a change copies and for a sync.
+/// The space that must stay free on the disk, for the pages that a change copies and for a sync.
 const RESERVE_BYTES: u64 = 16 << 20;
 
 /// The command that puts a value under a key.

@@ -15,7 +15,7 @@ pub(super) const FOREIGN: &str = "it belongs to another cluster";
 pub(super) const UNCONFIRMED: &str = "too few of the balancer's nodes answer for one cluster; \
     start them, or take outdated addresses out of --nodes";
 
-/// What such writes name as their cluster. Only nodes of earlier releases accept them.
+/// The cluster id that such writes name. Only nodes of earlier releases accept them.
 pub(super) const NO_CLUSTER: HeaderValue = HeaderValue::from_static("unconfirmed");
 
 /// The cluster id that a node has last reported.

@@ -251,7 +251,7 @@ pub(super) async fn remove(client: &Client, id: u64) -> Result<(), Failure> {
     Ok(())
 }
 
-/// What to do with the process of a removed member. In a replacement, it is already the new node.
+/// Advice about the process of a removed member. In a replacement, it is already the new node.
 async fn after_removal(client: &Client, member: &MemberView) -> String {
     let found = match &member.http {
         Some(http) => client.describe(http, LOOK_TIMEOUT).await.ok(),

@@ -161,7 +161,7 @@ impl Round {
         Self { lines, views, refuses_writes }
     }
 
-    /// What these answers reveal. `before` has the answers from a moment ago.
+    /// The findings in these answers. `before` has the answers from a moment ago.
     fn findings(&self, before: &Self) -> Vec<Finding> {
         let silent = self.lines.iter().filter(|line| line.said.is_err()).count();
         let text = format!("{silent} of {} do not answer", self.lines.len());

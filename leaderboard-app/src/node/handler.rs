@@ -23,7 +23,7 @@ use crate::rest::{Rest, starting};
 /// It is less than the time limit of the balancer's probes.
 const START_PATIENCE: Duration = Duration::from_millis(250);
 
-/// What the connections of a node share.
+/// The shared state of the connections of a node.
 pub(super) struct Service {
     node: NodeId,
     pub(super) guard: Arc<Guard>,

@@ -1,4 +1,4 @@
-//! What `/v1/cluster` says about the state. It must answer even while the state machine is busy or
+//! The summary of the state in `/v1/cluster`. That must answer even while the state machine is busy or
 //! hangs, and then reports what the state was last.
 
 use std::time::Duration;

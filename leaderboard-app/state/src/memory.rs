@@ -17,7 +17,7 @@ pub struct Footprint {
     pub large_keys: u64,
 }
 
-/// What a change would add to the boards.
+/// The growth of the boards by a change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Growth {
     /// Nothing, or only in place of something else.
@@ -41,7 +41,7 @@ impl Leaderboard {
         Footprint { boards: boards as u64, keys: self.keys().bytes() as u64, large_keys }
     }
 
-    /// What this change would add to the boards as they are now.
+    /// The growth of the boards, as they are now, by this change.
     #[doc(hidden)]
     #[must_use]
     pub fn growth_by(&self, change: &Change<'_>) -> Growth {
@@ -70,7 +70,7 @@ impl Leaderboard {
     }
 }
 
-/// What a score would add to one ranking of a board.
+/// The growth of one ranking of a board by a score.
 fn growth_of(
     board: &BoardState,
     ranking: &Standings,

@@ -39,7 +39,7 @@ pub(crate) struct Watchdog {
     due: Moment,
     commit: Option<Standstill>,
     apply: Option<Standstill>,
-    /// What the other nodes have reported as applied since the last check.
+    /// The applied indexes that other nodes have reported since the last check.
     peers_applied: BTreeMap<NodeId, LogIndex>,
     /// When another node was first seen to have applied what this one waits for.
     overtaken_at: Option<Moment>,

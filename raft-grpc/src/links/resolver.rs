@@ -40,7 +40,7 @@ pub struct Resolver {
     names: Arc<Mutex<BTreeMap<String, Name>>>,
 }
 
-/// What is known about one name.
+/// The cache entry of one name.
 #[derive(Debug, Default)]
 struct Name {
     addresses: Vec<SocketAddr>,

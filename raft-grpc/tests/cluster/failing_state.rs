@@ -14,7 +14,7 @@ use crate::harness::{PATIENCE, id};
 
 const SOON: Duration = Duration::from_millis(100);
 
-/// What goes wrong, and in which method.
+/// The planted fault, and its method.
 type Fault = Arc<Mutex<(&'static str, &'static str)>>;
 
 /// Counts commands.

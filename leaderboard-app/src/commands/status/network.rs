@@ -2,7 +2,7 @@
 
 use crate::commands::view::{ClusterView, LinkView, MemberView, printable};
 
-/// What the other nodes say about their links to this member, and its leader about its answers.
+/// The reports of the other nodes on their links to this member, and of its leader on its answers.
 pub(super) fn faults(
     member: &MemberView,
     views: &[&ClusterView],

@@ -24,7 +24,7 @@ pub(super) struct Finding {
     pub(super) kind: Kind,
 }
 
-/// What a finding means for the exit code, and for `--wait`.
+/// The effect of a finding on the exit code, and on `--wait`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
     /// No problem, but worth knowing.
@@ -97,7 +97,7 @@ fn joining(view: &ClusterView) -> String {
     format!("node {node} is empty and waits to be added: run {add}")
 }
 
-/// What keeps entries from being committed and applied on all members but the `absent` ones.
+/// The faults that keep entries from being committed and applied on all members but the `absent` ones.
 fn replication(
     views: &[&ClusterView],
     reference: &ClusterView,

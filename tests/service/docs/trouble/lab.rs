@@ -17,7 +17,7 @@ use crate::real::Result;
 use crate::real::client::Client;
 use crate::real::cluster::free_addresses;
 
-/// What happens to the packets of a link.
+/// The fate of the packets of a link.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Wire {
     Sound,

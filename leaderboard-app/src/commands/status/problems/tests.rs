@@ -123,7 +123,7 @@ fn leader_under_load_with_uncommitted_entries_is_no_problem() {
 }
 
 #[test]
-fn who_gets_on_does_not_stand_still() {
+fn node_that_makes_progress_is_not_reported_as_stalled() {
     let (leader, then) = (view(1, &json!({})), view(2, &json!({ "applied_index": 4 })));
     let now = view(2, &json!({ "applied_index": 5 }));
     assert_eq!(problems(&[&leader, &now], &[&leader, &then]), []);
