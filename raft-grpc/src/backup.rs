@@ -53,6 +53,16 @@ pub fn restore_backup(
         return Err(StartError::Backup(io::Error::new(ErrorKind::InvalidInput, why)));
     }
     let dir = &config.data_dir;
+    let membership = configured_members(config)?;
+    let mut wal = WalConfig::new(dir, &config.cluster, config.id, membership.clone());
+    wal.segment_bytes = config.segment_bytes;
+    wal.first_incarnation = Incarnation(wall_clock().0 / 1000);
+    let index = LogIndex(position.index.0 + LEFT_OUT);
+    let (position, membership_index) = (LogPosition::new(position.term, index), index);
+    let base = LogBase { position, timestamp, membership, membership_index };
+    if raft_env::is_simulated() {
+        return write(wal, base, snapshot); // A simulated disk is one directory, without a name.
+    }
     refuse_if_used(dir).map_err(StartError::Backup)?;
     let incomplete = incomplete(dir);
     match fs::remove_dir_all(&incomplete) {
@@ -61,13 +71,7 @@ pub fn restore_backup(
         }
         _ => {}
     }
-    let membership = configured_members(config)?;
-    let mut wal = WalConfig::new(&incomplete, &config.cluster, config.id, membership.clone());
-    wal.segment_bytes = config.segment_bytes;
-    wal.first_incarnation = Incarnation(wall_clock().0 / 1000);
-    let index = LogIndex(position.index.0 + LEFT_OUT);
-    let (position, membership_index) = (LogPosition::new(position.term, index), index);
-    let base = LogBase { position, timestamp, membership, membership_index };
+    wal.dir.clone_from(&incomplete);
     write(wal, base, snapshot)?;
     fs::rename(&incomplete, dir).and_then(|()| sync_parent(dir)).map_err(StartError::Backup)
 }
@@ -126,9 +130,9 @@ fn write(config: WalConfig, base: LogBase, snapshot: &mut dyn io::Read) -> Resul
     // The new cluster has no votes yet; its terms continue after those of the old one.
     let state = HardState { term, voted_for: None };
     opened.wal.submit(Write::detached_snapshot(Some(state), snapshot, Vec::new()));
-    match completions.recv() {
-        Ok(Completion::Durable(_)) => opened.wal.close().map_err(failed),
-        Ok(Completion::Failed(error)) => Err(failed(error)),
+    match raft_env::sync::recv(&completions) {
+        Some(Completion::Durable(_)) => opened.wal.close().map_err(failed),
+        Some(Completion::Failed(error)) => Err(failed(error)),
         ended => Err(StartError::Backup(io::Error::other(format!("the log ended: {ended:?}")))),
     }
 }

@@ -1,6 +1,6 @@
 //! The two clocks of a node: a monotonic one for the protocol, and the wall clock for timestamps.
 
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, UNIX_EPOCH};
 
 use raft_core::{Instant as Moment, Timestamp};
 use tokio::time::Instant;
@@ -33,8 +33,12 @@ impl Clock {
 }
 
 /// How long the machine has been suspended since it was started.
-#[cfg(target_os = "linux")]
 fn suspended() -> Duration {
+    raft_env::suspended().unwrap_or_else(system_suspended)
+}
+
+#[cfg(target_os = "linux")]
+fn system_suspended() -> Duration {
     use rustix::time::{ClockId, clock_gettime};
     let read = |clock| Duration::try_from(clock_gettime(clock)).unwrap_or_default();
     let awake = read(ClockId::Monotonic);
@@ -44,13 +48,13 @@ fn suspended() -> Duration {
 
 /// Other systems have no such clock that can be read without unsafe code.
 #[cfg(not(target_os = "linux"))]
-fn suspended() -> Duration {
+fn system_suspended() -> Duration {
     Duration::ZERO
 }
 
 /// The wall clock. Entries do not get this time but that of
 /// [`ClusterTime`](crate::cluster_time::ClusterTime).
 pub(crate) fn wall_clock() -> Timestamp {
-    let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    let since_epoch = raft_env::wall_clock().duration_since(UNIX_EPOCH).unwrap_or_default();
     Timestamp(u64::try_from(since_epoch.as_millis()).unwrap_or(u64::MAX))
 }

@@ -20,7 +20,7 @@ pub(crate) async fn close_in_time<T: Send + 'static>(
 ) -> Result<T, Fatal> {
     let (done, outcome) = oneshot::channel();
     let work = move || drop(done.send(close()));
-    if let Err(error) = std::thread::Builder::new().name("closing".to_owned()).spawn(work) {
+    if let Err(error) = raft_env::thread::spawn("closing", work) {
         // The failed spawn dropped `close` with what it was to close. That closes it too, but
         // returns no result.
         tracing::error!("cannot start a thread to close the disk: {error}");

@@ -258,7 +258,7 @@ impl<S: StateMachine> RaftHandle<S> {
         // A runtime waits for its own threads when it ends, and the state machine may hang.
         let (done, captured) = tokio::sync::oneshot::channel();
         let work = move || drop(done.send(catch_unwind(AssertUnwindSafe(capture))));
-        let _ = std::thread::Builder::new().name("backup".to_owned()).spawn(work);
+        let _ = raft_env::thread::spawn("backup", work);
         let captured = timeout_at(deadline, captured).await.map_err(|_| ReadError::Timeout)?;
         let captured = captured.map_err(|_no_thread| ReadError::ShuttingDown)?;
         captured.unwrap_or_else(|panic| resume_unwind(panic)).ok_or(ReadError::ShuttingDown)
@@ -480,7 +480,7 @@ impl<S: StateMachine> RaftHandle<S> {
             let is_intact = lock.is_intact(&lock.blocking_read());
             lock.take().filter(|_| is_intact).map(|machine| machine.state)
         };
-        let taken = tokio::task::spawn_blocking(take).await;
+        let taken = raft_env::task::spawn_blocking(take).await;
         taken.unwrap_or_else(|error| resume_unwind(error.try_into_panic().ok()?))
     }
 }

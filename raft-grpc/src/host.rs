@@ -4,18 +4,20 @@ use std::collections::BTreeMap;
 use std::net::{SocketAddr, TcpListener};
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use raft_core::GroupId;
 use raft_state_machine::StateMachine;
-use raft_wal::{Disk, OpenError, SharedDisk, SharedDiskStats, Wal, WalConfig};
+use raft_wal::{Disk, OpenError, SharedDisk, SharedDiskStats};
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::closing::close_in_time;
 use crate::config::NodeConfig;
 use crate::error::StartError;
 use crate::handle::RaftHandle;
-use crate::links::network::{Network, listen};
+use crate::io::NodeIo;
+use crate::links::network::Network;
 use crate::node::{NodeTask, Recovered, StopTokens, check, introduce};
 use crate::saved_state::SavedState;
 
@@ -81,7 +83,7 @@ impl Host {
     /// If the configuration is invalid, the directory cannot be opened or the port is taken.
     /// Nothing runs then.
     pub async fn start(config: NodeConfig) -> Result<Self, StartError> {
-        Self::launch(config, None, SharedDisk::open).await
+        Self::launch(config, NodeIo::default(), SharedDisk::open).await
     }
 
     /// [`start`](Self::start) on a port that is bound already, instead of on [`NodeConfig::listen`].
@@ -89,21 +91,21 @@ impl Host {
     /// # Errors
     /// The same as for [`start`](Self::start).
     pub async fn start_on(listener: TcpListener, config: NodeConfig) -> Result<Self, StartError> {
-        Self::launch(config, Some(listener), SharedDisk::open).await
+        Self::launch(config, NodeIo::bound_to(listener), SharedDisk::open).await
     }
 
     async fn launch(
         mut config: NodeConfig,
-        bound: Option<TcpListener>,
+        mut io: NodeIo,
         open: impl FnOnce(&Path) -> Result<SharedDisk, OpenError> + Send + 'static,
     ) -> Result<Self, StartError> {
-        let security = check(&mut config, bound.as_ref())?;
+        let security = check(&mut config, &mut io)?;
         let dir = config.data_dir.clone();
-        let disk = tokio::task::spawn_blocking(move || open(&dir)).await;
+        let disk = raft_env::task::spawn_blocking(move || open(&dir)).await;
         let disk = disk.map_err(|error| StartError::Thread(std::io::Error::other(error)))??;
-        let (local_addr, listener) = listen(&config, bound)?;
-        let identity = introduce(&config, security, disk.directory());
-        let network = Network::new(&identity, local_addr);
+        let listener = io.listen(config.listen)?;
+        let identity = introduce(&config, io, security, disk.directory());
+        let network = Network::new(&identity, listener.local_addr());
         let draining = CancellationToken::new();
         network.serve(listener, draining.clone());
         Ok(Self { config, network, disk, groups: Mutex::default(), draining })
@@ -137,11 +139,10 @@ impl Host {
         machine: S,
     ) -> Result<(RaftHandle<S>, NodeTask), StartError> {
         let disk = self.disk_of(group).await?;
-        let open = move |config: WalConfig, done| Wal::open_on(Arc::clone(&disk), config, done);
         let (machine, saved) = SavedState::read(machine, self.config.accept_data_loss).await?;
         let host = self.network.identity.directory();
         let recovered =
-            Recovered::open(&self.config, group, stop_tokens, Box::new(open), saved, host).await;
+            Recovered::open(&self.config, group, stop_tokens, Some(disk), saved, host).await;
         let recovered = recovered.inspect_err(|error| {
             tracing::error!(node = %self.config.id, group = group.0, "cannot start a group: {error}");
         })?;

@@ -15,7 +15,7 @@ use raft_core::{
 
 use crate::error::Unknown;
 use crate::inbox::pending::Failure;
-use crate::links::address_book::AddressBook;
+use crate::links::address_book::{AddressBook, AddressFile};
 use crate::links::convert::{
     answer_from_wire, answer_to_wire, incarnation_to_wire, order_from_wire,
     order_outcome_from_wire, order_outcome_to_wire, order_to_wire,
@@ -35,7 +35,8 @@ pub(crate) fn identity_of(cluster: &str, this: u64, voters: &[u64], index: u64) 
     use raft_core::{Contact, LogIndex};
     let nowhere = std::path::Path::new("there-is-no-such-directory");
     let own = Contact { address: format!("own:{this}"), ..Contact::default() };
-    let book = AddressBook::open(nowhere, id(this), own, &[].into(), Some(1));
+    let book =
+        AddressBook::open(AddressFile::new(nowhere, None), id(this), own, &[].into(), Some(1));
     let members = Membership::new(voters.iter().map(|&number| id(number)));
     let members = vec![(LogIndex(index), members.expect("some voters"))];
     let incarnation = u128::from(this) << 90;

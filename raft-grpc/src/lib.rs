@@ -124,13 +124,13 @@ mod host;
 #[doc(hidden)]
 pub mod hostile;
 mod inbox;
+mod io;
 mod links;
 mod local;
 mod missing_log;
 mod node;
 mod orders;
 mod queue;
-mod random;
 mod requests;
 mod rescue;
 mod saved_state;
@@ -149,17 +149,19 @@ pub use handle::{Consistency, RaftHandle, ReadGuard};
 pub use host::Host;
 pub use inbox::QueueDepths;
 pub use inbox::pending::Applied;
+pub use io::NodeIo;
 pub use links::peer::PeerLink;
 pub use links::resolver::Resolver;
 pub use local::LocalCluster;
 pub use missing_log::MissingLog;
-pub use node::{NodeTask, start, start_on};
+pub use node::{NodeTask, start, start_on, start_with};
 pub use orders::{Lag, OrderError};
 pub use raft_core::{
     ChangeRefusal, DirectoryId, Event, GroupId, Ignored, Incarnation, LogIndex, LogPosition,
     Membership, NodeId, NodeIdError, PeerPace, PeerStatus, RoleKind, SnapshotId, Status, Term,
     Timestamp, TransferRefusal, VoteRefusal,
 };
+pub use raft_env::{Disk, DiskFile, net};
 pub use raft_state_machine::{
     AppliedEntry, Capture, NoRoom, RESPONSE_BYTES_MAX, RestoreError, StateMachine, SyncState,
 };

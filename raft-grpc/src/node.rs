@@ -8,8 +8,10 @@ use raft_core::{
     Contact, DirectoryId, GroupId, Incarnation, LogIndex, LogPosition, Membership, Node, NodeId,
     Snapshot,
 };
+use raft_env::random;
+use raft_env::task::{blocking_send, spawn_blocking};
 use raft_state_machine::StateMachine;
-use raft_wal::{Completion, OpenError, Opened, SnapshotStore, Wal, WalConfig, WalError};
+use raft_wal::{Completion, Disk, Opened, SnapshotStore, Wal, WalConfig, WalError};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
@@ -27,11 +29,11 @@ use crate::handle::{RaftHandle, Shared};
 use crate::inbox::news::NewsSender;
 use crate::inbox::pending::Accepts;
 use crate::inbox::{Inbox, Senders, inbox};
-use crate::links::address_book::AddressBook;
+use crate::io::NodeIo;
+use crate::links::address_book::{AddressBook, AddressFile};
 use crate::links::handshake::Identity;
-use crate::links::network::{Network, listen};
+use crate::links::network::Network;
 use crate::orders::Orders;
-use crate::random::random;
 use crate::requests::Requests;
 use crate::saved_state::SavedState;
 use crate::security::Security;
@@ -71,7 +73,7 @@ pub async fn start<S: StateMachine>(
     config: NodeConfig,
     machine: S,
 ) -> Result<(RaftHandle<S>, NodeTask), StartError> {
-    launch(config, None, machine, Box::new(Wal::open)).await
+    start_with(NodeIo::default(), config, machine).await
 }
 
 /// [`start`] on a port that is bound already, instead of on [`NodeConfig::listen`]: for tests,
@@ -85,31 +87,29 @@ pub async fn start_on<S: StateMachine>(
     config: NodeConfig,
     machine: S,
 ) -> Result<(RaftHandle<S>, NodeTask), StartError> {
-    launch(config, Some(listener), machine, Box::new(Wal::open)).await
+    start_with(NodeIo::bound_to(listener), config, machine).await
 }
 
-/// Opens a log: on the file system, or in tests on a simulated disk that fails.
-pub(crate) type OpenLog = Box<dyn Fn(WalConfig, OnCompletion) -> Result<Opened, OpenError> + Send>;
-
-/// The callback of the log's thread.
-type OnCompletion = Box<dyn FnMut(Completion) + Send>;
-
-async fn launch<S: StateMachine>(
+/// [`start`] on a network, a listener or a disk of your own.
+///
+/// # Errors
+/// The same as for [`start`].
+pub async fn start_with<S: StateMachine>(
+    mut io: NodeIo,
     mut config: NodeConfig,
-    bound: Option<TcpListener>,
     machine: S,
-    open: OpenLog,
 ) -> Result<(RaftHandle<S>, NodeTask), StartError> {
-    let security = check(&mut config, bound.as_ref())?;
+    let security = check(&mut config, &mut io)?;
     let (machine, saved) = SavedState::read(machine, config.accept_data_loss).await?;
     let recovered =
-        Recovered::open(&config, GroupId(0), StopTokens::default(), open, saved, None).await?;
-    let (local_addr, listener) = listen(&config, bound)?;
+        Recovered::open(&config, GroupId(0), StopTokens::default(), io.disk.clone(), saved, None)
+            .await?;
+    let listener = io.listen(config.listen)?;
     let stages = recovered.start_stages(&config, machine).await?;
 
     // Nothing below can fail.
-    let identity = introduce(&config, security, recovered.directory);
-    let network = Network::new(&identity, local_addr);
+    let identity = introduce(&config, io, security, recovered.directory);
+    let network = Network::new(&identity, listener.local_addr());
     let draining = recovered.stop_tokens.draining.clone();
     let (handle, task) = recovered.run(&config, stages, &network, true);
     // Only now can the node handle incoming messages.
@@ -154,7 +154,7 @@ impl Recovered {
         config: &NodeConfig,
         group: GroupId,
         stop_tokens: StopTokens,
-        open: OpenLog,
+        disk: Option<Arc<dyn Disk>>,
         saved: SavedState,
         host: Option<DirectoryId>,
     ) -> Result<Self, StartError> {
@@ -162,7 +162,7 @@ impl Recovered {
         let (applied, watch_applied) = watch::channel(LogIndex::default());
         let (senders, inbox) = inbox(watch_applied, stop_tokens.draining.clone());
         let opened =
-            open_log(config, group, open, saved, host, senders.completions.clone()).await?;
+            open_log(config, group, disk, saved, host, senders.completions.clone()).await?;
         let Opened { wal, restored, identity, report } = opened;
         let dir = config.data_dir.display();
         tracing::info!(node = %config.id, group = group.0, %dir, "recovered: {report:?}");
@@ -295,13 +295,8 @@ impl Recovered {
 
 /// Checks the configuration, including the port that is bound already, and the TLS files. Changes
 /// nothing on disk.
-pub(crate) fn check(
-    config: &mut NodeConfig,
-    bound: Option<&TcpListener>,
-) -> Result<Security, StartError> {
-    if let Some(address) = bound.and_then(|bound| bound.local_addr().ok()) {
-        config.listen = address;
-    }
+pub(crate) fn check(config: &mut NodeConfig, io: &mut NodeIo) -> Result<Security, StartError> {
+    io.complete(config);
     config.validate()?;
     let security = Security::open(&config.security, &config.cluster, config.id)?;
     config.security.warn(config.id);
@@ -350,6 +345,7 @@ impl<S: StateMachine> Stages<S> {
 /// Creates the node's identity for the other nodes, and its address book.
 pub(crate) fn introduce(
     config: &NodeConfig,
+    io: NodeIo,
     security: Security,
     incarnation: u128,
 ) -> Arc<Identity> {
@@ -360,8 +356,12 @@ pub(crate) fn introduce(
     };
     // A node that does not advertise an address is at the address in the others' configurations.
     let now = config.told_address().map(|_| wall_clock().0);
-    let book = AddressBook::open(&config.data_dir, config.id, contact, &config.peers, now);
-    Arc::new(Identity::new(config.cluster.clone(), config.id, incarnation, book, security))
+    let file = AddressFile::new(&config.data_dir, io.disk);
+    let book = AddressBook::open(file, config.id, contact, &config.peers, now);
+    Arc::new(
+        Identity::new(config.cluster.clone(), config.id, incarnation, book, security)
+            .on(io.network),
+    )
 }
 
 /// Restores the state machine from the snapshot that the node starts from, if there is one and the
@@ -376,7 +376,7 @@ async fn from_snapshot<S: StateMachine>(
         let can_sync = catching("sync", || machine.state.sync().is_some())?;
         Ok((machine, can_sync))
     };
-    let started = tokio::task::spawn_blocking(start).await;
+    let started = spawn_blocking(start).await;
     let started = started.map_err(|error| StartError::Thread(std::io::Error::other(error)))?;
     started.map_err(StartError::of_machine)
 }
@@ -414,7 +414,7 @@ pub(crate) fn configured_members(config: &NodeConfig) -> Result<Membership, Star
 async fn open_log(
     config: &NodeConfig,
     group: GroupId,
-    open: OpenLog,
+    disk: Option<Arc<dyn Disk>>,
     saved: SavedState,
     host: Option<DirectoryId>,
     completions: mpsc::Sender<Completion>,
@@ -430,11 +430,14 @@ async fn open_log(
         let completions = completions.clone();
         // Waits while the queue is full. Fails only if the driver has ended, and then the
         // completion is not needed.
-        let on_completion = move |completion| drop(completions.blocking_send(completion));
-        Ok(open(wal.clone(), Box::new(on_completion))?)
+        let on_completion = move |completion| drop(blocking_send(&completions, completion));
+        Ok(match &disk {
+            Some(disk) => Wal::open_on(Arc::clone(disk), wal.clone(), on_completion)?,
+            None => Wal::open(wal.clone(), on_completion)?,
+        })
     };
     let node = config.id;
-    let opened = tokio::task::spawn_blocking(move || saved.open_log(node, host, open)).await;
+    let opened = spawn_blocking(move || saved.open_log(node, host, open)).await;
     opened.map_err(|error| StartError::Thread(std::io::Error::other(error)))?
 }
 

@@ -77,7 +77,7 @@ impl SavedState {
         state: S,
         accept_data_loss: bool,
     ) -> Result<(S, Self), StartError> {
-        let read = tokio::task::spawn_blocking(move || {
+        let read = raft_env::task::spawn_blocking(move || {
             let position = catching("saved", || state.try_saved())?.map_err(Fatal::State)?;
             let cluster = saved_cluster(&state)?;
             let may_replace = accept_data_loss && position != LogPosition::ZERO;

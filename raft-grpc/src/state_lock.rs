@@ -6,13 +6,12 @@
 
 use std::ops::{Deref, DerefMut};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{
-    Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard, TryLockError,
-    TryLockResult, mpsc,
-};
-use std::time::{Duration, Instant};
+use std::sync::{Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard, mpsc};
+use std::time::Duration;
 
+use raft_env::sync::{self, unless_locked};
 use tokio::sync::Notify;
+use tokio::time::Instant;
 
 /// How long the writer may go on from batch to batch before the waiting readers get their turn.
 const WRITERS_TURN: Duration = Duration::from_millis(10);
@@ -131,7 +130,7 @@ impl<T> StateLock<T> {
     }
 
     pub(crate) fn blocking_read(&self) -> Reading<'_, T> {
-        Reading(self.value.read().unwrap_or_else(PoisonError::into_inner))
+        Reading(sync::read(&self.value))
     }
 
     pub(crate) fn try_write(&self) -> Option<Writing<'_, T>> {
@@ -141,7 +140,7 @@ impl<T> StateLock<T> {
 
     pub(crate) fn blocking_write(&self) -> Writing<'_, T> {
         self.let_readers_in();
-        let value = self.value.write().unwrap_or_else(PoisonError::into_inner);
+        let value = sync::write(&self.value);
         Writing { value, _wake: Wake(&self.released), is_broken: &self.is_broken }
     }
 
@@ -151,20 +150,12 @@ impl<T> StateLock<T> {
         let is_due = turns.writer_since.is_none_or(|since| since.elapsed() >= WRITERS_TURN);
         let Some((own, readers)) = turns.waiting.take_if(|_| is_due) else { return };
         drop((turns, own));
-        let _ = readers.recv_timeout(READERS_TURN_MAX);
+        let _ = sync::recv_timeout(&readers, READERS_TURN_MAX);
         self.turns().writer_since = Some(Instant::now());
     }
 
     fn turns(&self) -> MutexGuard<'_, Turns> {
         self.turns.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-fn unless_locked<G>(attempt: TryLockResult<G>) -> Option<G> {
-    match attempt {
-        Ok(guard) => Some(guard),
-        Err(TryLockError::Poisoned(poisoned)) => Some(poisoned.into_inner()),
-        Err(TryLockError::WouldBlock) => None,
     }
 }
 

@@ -1,114 +1,13 @@
-//! The disk interface of the log: one flat directory of files.
-//!
-//! [`FileDisk`](crate::FileDisk) is the real implementation, [`sim::SimDisk`](crate::sim::SimDisk)
-//! the simulated one. The same log runs over both.
+//! Files on a [`Disk`], with their names in all errors.
 
 use std::io;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
+pub use raft_env::{Disk, DiskFile};
 use rustix::io::Errno;
 
 use crate::error::{DiskError, WalError};
 use crate::format::SECTOR_BYTES;
-
-/// One directory, used by one process at a time.
-///
-/// Data and names become durable separately: a file's bytes by [`DiskFile::sync`], its name by
-/// [`Disk::sync_directory`]. Implementations pass on errors as they are, and retry nothing.
-pub trait Disk: Send + Sync {
-    /// Lists the names of all files, in any order.
-    ///
-    /// # Errors
-    /// The errors of the operating system.
-    fn list(&self) -> io::Result<Vec<String>>;
-
-    /// Creates an empty file for reading and writing. It is an error if the name exists.
-    ///
-    /// # Errors
-    /// The errors of the operating system.
-    fn create(&self, name: &str) -> io::Result<Box<dyn DiskFile>>;
-
-    /// Opens an existing file for reading.
-    ///
-    /// # Errors
-    /// The errors of the operating system.
-    fn open(&self, name: &str) -> io::Result<Box<dyn DiskFile>>;
-
-    /// Opens an existing file for reading and writing. Only a [`SharedDisk`](crate::SharedDisk) on
-    /// top of this disk needs it, to repair files after a power cut.
-    ///
-    /// # Errors
-    /// The errors of the operating system, or [`Unsupported`](io::ErrorKind::Unsupported) if the
-    /// disk does not provide this method.
-    fn open_to_write(&self, name: &str) -> io::Result<Box<dyn DiskFile>> {
-        let _ = name;
-        Err(io::ErrorKind::Unsupported.into())
-    }
-
-    /// Renames a file atomically, and replaces a file that has the new name already.
-    ///
-    /// # Errors
-    /// The errors of the operating system.
-    fn rename(&self, from: &str, to: &str) -> io::Result<()>;
-
-    /// Removes a file.
-    ///
-    /// # Errors
-    /// The errors of the operating system.
-    fn remove(&self, name: &str) -> io::Result<()>;
-
-    /// Whether the next start would find this file: its name exists, and still refers to the file
-    /// that this disk wrote to. A deleted or displaced file takes writes and syncs without an
-    /// error, so only this shows that they are lost. The log asks after every sync.
-    ///
-    /// True if the disk cannot tell, which is the default.
-    fn is_in_place(&self, name: &str) -> bool {
-        let _ = name;
-        true
-    }
-
-    /// Makes all names, and the files that they refer to, durable.
-    ///
-    /// # Errors
-    /// The errors of the operating system. After an error, any name changed since the last success
-    /// may be durable or not.
-    fn sync_directory(&self) -> io::Result<()>;
-
-    /// Returns an unpredictable number; in a simulation, one from its seed.
-    ///
-    /// # Errors
-    /// The errors of the operating system.
-    fn random(&self) -> io::Result<u64>;
-}
-
-/// One open file.
-pub trait DiskFile: Send {
-    /// The length of the file in bytes.
-    ///
-    /// # Errors
-    /// The errors of the operating system.
-    fn bytes(&self) -> io::Result<u64>;
-
-    /// Reads some bytes at this offset and returns how many; 0 at the end of the file.
-    ///
-    /// # Errors
-    /// The errors of the operating system.
-    fn read_at(&self, into: &mut [u8], offset: u64) -> io::Result<usize>;
-
-    /// Writes some of these bytes at this offset, at least one, and returns how many.
-    ///
-    /// # Errors
-    /// The errors of the operating system.
-    fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<usize>;
-
-    /// Makes everything written so far durable, with the metadata that is needed to read it.
-    ///
-    /// # Errors
-    /// The errors of the operating system. After an error, any byte written since the last success
-    /// may be durable or not. A second call proves nothing: Linux marks the lost pages clean and
-    /// then reports success.
-    fn sync(&self) -> io::Result<()>;
-}
 
 /// A disk that never syncs its directory again after one such sync failed. The log and the
 /// snapshots sync it from several threads, and the system reports the failure to only one of them.
@@ -150,7 +49,7 @@ impl Disk for Guarded {
 
     fn sync_directory(&self) -> io::Result<()> {
         // One sync at a time: a sync that succeeds after a failure must not have begun before it.
-        let mut failed = self.failed.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut failed = raft_env::sync::lock(&self.failed);
         if *failed {
             return Err(io::Error::other("it failed earlier, and what it lost then is unknown"));
         }

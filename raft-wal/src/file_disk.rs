@@ -5,7 +5,7 @@ use std::fs::{self, DirBuilder, File, Metadata, OpenOptions};
 use std::io::{self, Read};
 use std::os::unix::fs::{DirBuilderExt as _, FileExt, MetadataExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -53,6 +53,11 @@ type Inode = (u64, u64);
 
 fn inode(metadata: &Metadata) -> Inode {
     (metadata.dev(), metadata.ino())
+}
+
+/// Opens a directory like [`FileDisk::open`], or in a simulation the disk that stands for it.
+pub(crate) fn open_directory(dir: &Path) -> Result<Arc<dyn Disk>, OpenError> {
+    raft_env::disk(dir).map_or_else(|| Ok(Arc::new(FileDisk::open(dir)?) as _), Ok)
 }
 
 impl FileDisk {

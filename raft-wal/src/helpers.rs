@@ -3,9 +3,10 @@
 
 use std::io;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
-use std::sync::{Mutex, PoisonError};
-use std::thread::{self, JoinHandle};
 use std::time::Duration;
+
+use raft_env::sync::{iter, recv_timeout};
+use raft_env::thread::{self, JoinHandle};
 
 use crate::error::WalError;
 use crate::scrub::{ScrubJob, Scrubbed};
@@ -34,25 +35,22 @@ impl Helpers {
         let (spares, orders) = sync_channel::<SpareJob>(1);
         let found_spare = found.clone();
         let prepare = move || {
-            for job in orders {
+            for job in iter(&orders) {
                 found_spare(Finding::Spare(job.run()));
             }
         };
         let (scrubs, orders) = sync_channel::<ScrubJob>(1);
         let (stop, stopped) = sync_channel::<()>(0);
-        let stopped = Mutex::new(stopped);
         let scrub = move || {
-            for job in orders {
+            for job in iter(&orders) {
                 let pace = |bytes| go_on(&stopped, bytes);
                 if let Some(scrubbed) = job.run(pace) {
                     found(Finding::Scrubbed(scrubbed));
                 }
             }
         };
-        let threads = vec![
-            thread::Builder::new().name("wal-spare".to_owned()).spawn(prepare)?,
-            thread::Builder::new().name("wal-scrub".to_owned()).spawn(scrub)?,
-        ];
+        let threads =
+            vec![thread::spawn("wal-spare", prepare)?, thread::spawn("wal-scrub", scrub)?];
         Ok(Self { spares: Some(spares), scrubs: Some(scrubs), stop: Some(stop), threads })
     }
 
@@ -82,9 +80,8 @@ impl Helpers {
 }
 
 /// Waits as long as reading this many bytes should take; false if the scrub must stop.
-fn go_on(stopped: &Mutex<Receiver<()>>, bytes: u64) -> bool {
-    let stopped = stopped.lock().unwrap_or_else(PoisonError::into_inner);
-    stopped.recv_timeout(pause_behind(bytes)) == Err(RecvTimeoutError::Timeout)
+fn go_on(stopped: &Receiver<()>, bytes: u64) -> bool {
+    recv_timeout(stopped, pause_behind(bytes)) == Err(RecvTimeoutError::Timeout)
 }
 
 fn pause_behind(bytes: u64) -> Duration {
@@ -104,7 +101,6 @@ mod tests {
         assert_eq!(pause_behind(16 << 20), Duration::from_secs(2));
         assert_eq!(pause_behind(1 << 20), Duration::from_millis(125));
         let (stop, stopped) = sync_channel(0);
-        let stopped = Mutex::new(stopped);
         assert!(go_on(&stopped, 1));
         drop(stop);
         // Otherwise it would wait for years.

@@ -27,15 +27,16 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
 use std::sync::mpsc::{SyncSender, sync_channel};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
-use std::thread::{self, JoinHandle};
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
 
 use raft_core::GroupId;
+use raft_env::sync::lock;
+use raft_env::thread::{self, JoinHandle};
 use rustix::io::Errno;
 
 use crate::disk::{Disk, DiskFile};
 use crate::error::{DiskError, OpenError, is_full};
-use crate::file_disk::FileDisk;
+use crate::file_disk::open_directory;
 use crate::format::{BLOCK_BYTES, round_up};
 use crate::identity::TEMPORARY_JOURNAL_FILE;
 
@@ -140,20 +141,20 @@ impl SharedDisk {
     /// [`Wal::open`](crate::Wal::open) alone can no longer open the directory.
     ///
     /// # Errors
-    /// The same as for [`FileDisk::open`], and [`OpenError::Corrupt`] if the durable part of the
+    /// The same as for [`FileDisk::open`](crate::FileDisk::open), and [`OpenError::Corrupt`] if the durable part of the
     /// journal is damaged.
     pub fn open(dir: &Path) -> Result<Self, OpenError> {
-        let mut disk = Self::on(Arc::new(FileDisk::open(dir)?), JOURNAL_HALF_BYTES)?;
+        let mut disk = Self::on(open_directory(dir)?, JOURNAL_HALF_BYTES)?;
         let (wake, woken) = sync_channel(1);
         let shared: Weak<Shared> = Arc::downgrade(&disk.shared);
         let settle = move || {
-            for () in woken {
+            for () in raft_env::sync::iter(&woken) {
                 let Some(shared) = shared.upgrade() else { return };
                 // After a failure here all later operations fail too, and report the reason.
                 let _ = shared.settle_older();
             }
         };
-        let thread = thread::Builder::new().name("wal-settle".to_owned()).spawn(settle);
+        let thread = thread::spawn("wal-settle", settle);
         let thread = thread.map_err(DiskError::of("start", "the thread that settles files"))?;
         *lock(&disk.shared.wake_settler) = Some(wake);
         disk.settler = Some(thread);
@@ -352,9 +353,4 @@ fn is_harmless(error: &io::Error) -> bool {
     ];
     let too_many_open = [Errno::MFILE, Errno::NFILE].map(|it| Some(it.raw_os_error()));
     kinds.contains(&error.kind()) || too_many_open.contains(&error.raw_os_error()) || is_full(error)
-}
-
-/// Locks a mutex and ignores poisoning: the data are consistent after every statement.
-fn lock<T: ?Sized>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -2,7 +2,7 @@
 //! syncs it, and only then gives it the name that recovery accepts. It keeps two.
 
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use bytes::Bytes;
 use raft_core::{ChunkOrder, Incoming, LogBase, LogIndex, LogPosition, Snapshot, SnapshotId};
@@ -94,7 +94,7 @@ impl SnapshotStore {
 
     fn state(&self) -> MutexGuard<'_, State> {
         // The state is consistent after every statement, so a panic in another thread does no harm.
-        self.shared.state.lock().unwrap_or_else(PoisonError::into_inner)
+        raft_env::sync::lock(&self.shared.state)
     }
 
     /// The snapshots that are held, the newest last.

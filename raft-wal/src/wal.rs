@@ -4,16 +4,17 @@
 use std::collections::VecDeque;
 use std::io;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
-use std::thread::{self, JoinHandle};
-use std::time::{Duration, Instant};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard};
+use std::time::Duration;
 
 use raft_core::{Entry, LogBase, Receipt, Restored, Write};
+use raft_env::sync::{lock, wait_while};
+use raft_env::thread::{self, JoinHandle};
 
 use crate::config::WalConfig;
 use crate::disk::Disk;
 use crate::error::{DiskError, OpenError, WalError};
-use crate::file_disk::FileDisk;
+use crate::file_disk::open_directory;
 use crate::format::batch::batch_bytes;
 use crate::helpers::{Finding, Helpers};
 use crate::identity::Identity;
@@ -105,7 +106,8 @@ pub struct Wal {
     writer: Option<JoinHandle<Result<(), WalError>>>,
 }
 
-/// State shared by the [`Wal`] and its threads.
+/// State shared by the [`Wal`] and its threads. It is consistent after every statement, so a
+/// poisoned lock does no harm.
 struct Shared {
     queue: Mutex<Queue>,
     wake: Condvar,
@@ -175,8 +177,7 @@ impl Wal {
     ) -> Result<Opened, OpenError> {
         // Before the directory is created.
         config.check()?;
-        let disk = FileDisk::open(&config.dir)?;
-        Self::open_on(Arc::new(disk), config, on_completion)
+        Self::open_on(open_directory(&config.dir)?, config, on_completion)
     }
 
     /// Opens the log on another disk; otherwise like [`Wal::open`]. `config.dir` only serves
@@ -191,7 +192,7 @@ impl Wal {
         on_completion: impl FnMut(Completion) + Send + 'static,
     ) -> Result<Opened, OpenError> {
         let OpenedLog { log, restored, identity, report } = Log::open(disk, &config)?;
-        let timers = Timers::new(&config, Instant::now());
+        let timers = Timers::new(&config, raft_env::now());
         let wal = Self::start(log, timers, &config, report.damages(), Box::new(on_completion));
         let wal = wal.map_err(DiskError::of("start", "the threads of the log"))?;
         Ok(Opened { wal, restored, identity, report })
@@ -217,7 +218,7 @@ impl Wal {
         let helpers = Helpers::start(move |finding| to.found(finding))?;
         let writer = Writer::new(&shared, log, helpers, timers, config, on_completion);
         let name = format!("wal-{}", config.node);
-        let thread = thread::Builder::new().name(name).spawn(move || writer.live())?;
+        let thread = thread::spawn(name, move || writer.live())?;
         Ok(Self { shared, snapshots, writer: Some(thread) })
     }
 
@@ -381,23 +382,10 @@ impl Shared {
             queue.asleep = !ready(queue);
             queue.asleep
         };
-        let queue = self.queue();
-        let mut queue = match timeout {
-            None => self.wake.wait_while(queue, sleeps).unwrap_or_else(PoisonError::into_inner),
-            Some(timeout) => {
-                let woken = self.wake.wait_timeout_while(queue, timeout, sleeps);
-                woken.unwrap_or_else(PoisonError::into_inner).0
-            }
-        };
+        let mut queue = wait_while(&self.wake, &self.queue, timeout, sleeps);
         queue.asleep = false;
         queue
     }
-}
-
-/// Locks a mutex and ignores poisoning: the data are consistent after every statement, so a panic
-/// in another thread does no harm.
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]

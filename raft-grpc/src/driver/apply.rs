@@ -8,18 +8,21 @@ use std::collections::VecDeque;
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::mpsc::RecvTimeoutError::Disconnected;
 use std::sync::{Arc, Weak, mpsc};
-use std::thread::JoinHandle;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use metrics::Histogram;
 use raft_core::{
     DirectoryId, Entry, LogIndex, LogPosition, Node, NodeId, Payload, Snapshot, Timestamp,
 };
+use raft_env::task::blocking_send;
+use raft_env::thread::{self, JoinHandle};
 use raft_state_machine::{AppliedEntry, RESPONSE_BYTES_MAX, StateMachine};
 use raft_wal::SnapshotStore;
 use tokio::sync::watch;
+use tokio::time::Instant;
 
 use crate::error::{Fatal, Unknown, catching, is_no_room};
 use crate::inbox::news::{News, NewsSender};
@@ -131,6 +134,8 @@ pub(crate) struct ApplyQueue {
     thread: JoinHandle<()>,
     /// Cancels what the next start does anyway.
     stopping: Arc<AtomicBool>,
+    /// Dropping it ends a wait for room.
+    awake: mpsc::Sender<()>,
     /// How many queued batches have somebody who waits for them.
     awaited: Arc<AtomicUsize>,
     /// The number of jobs that the state does not reflect yet: queued, running, skipped or failed.
@@ -202,10 +207,9 @@ impl ApplyQueue {
     /// Skips what may take long and the next start does anyway: later entries, and the restore of a
     /// snapshot. Blocks.
     pub(crate) fn close(self) {
-        let Self { jobs, thread, stopping, .. } = self;
+        let Self { jobs, thread, stopping, awake, .. } = self;
         stopping.store(true, Ordering::Release); // Shows all of `awaited`.
-        drop(jobs);
-        thread.thread().unpark();
+        drop((jobs, awake));
         let _ = thread.join(); // `applied` has already reported a panic.
     }
 }
@@ -248,23 +252,24 @@ impl<S: StateMachine> Applier<S> {
     /// Starts the thread.
     pub(crate) fn spawn(self) -> std::io::Result<ApplyQueue> {
         let (jobs, queue) = mpsc::channel();
-        let thread = std::thread::Builder::new().name(format!("apply-{}", self.id));
+        let (awake, woken) = mpsc::channel();
         let [stopping, lacks_room] = <[Arc<AtomicBool>; 2]>::default();
         let [awaited, unfinished] = <[Arc<AtomicUsize>; 2]>::default();
         let shared = (Arc::clone(&stopping), Arc::clone(&awaited), Arc::clone(&unfinished));
-        let room = Room { id: self.id, is_lacking: Arc::clone(&lacks_room) };
+        let room = Room { id: self.id, is_lacking: Arc::clone(&lacks_room), woken };
         let this = Arc::new(self);
         let applier = Arc::downgrade(&this);
-        let thread = thread.spawn(move || {
+        let thread = thread::spawn(format!("apply-{}", this.id), move || {
             let (stopping, awaited, unfinished) = shared;
             if let Err(fatal) = this.run(&queue, &room, &stopping, &awaited, &unfinished) {
-                let _ = this.news.blocking_send(News::Failed(fatal)); // The driver may have ended.
+                let _ = blocking_send(&this.news, News::Failed(fatal)); // The driver may have ended.
             }
         })?;
         Ok(ApplyQueue {
             jobs,
             thread,
             stopping,
+            awake,
             awaited,
             unfinished,
             lacks_room,
@@ -287,7 +292,7 @@ impl<S: StateMachine> Applier<S> {
         let mut is_behind = false;
         let mut taken = 0;
         let mut cluster = None;
-        for job in queue {
+        for job in raft_env::sync::iter(queue) {
             taken += 1;
             match job {
                 Job::Apply(mut batch) => {
@@ -301,17 +306,15 @@ impl<S: StateMachine> Applier<S> {
                     } else {
                         let begin = Instant::now();
                         let apply = || apply_batch(&self.machine, &mut batch, &self.applied);
-                        is_behind = room.wait_for(stopping, apply)?.is_none();
+                        is_behind = room.wait_for(apply)?.is_none();
                         self.seconds.record(begin.elapsed());
                     }
                 }
                 Job::Capture => self.capture()?,
                 Job::Restore(snapshot, store) => {
                     let restore = || self.restore(&snapshot, &store, stopping);
-                    is_behind = room.wait_for(stopping, restore)? != Some(true);
-                    room.wait_for(stopping, || {
-                        cluster.map_or(Ok(()), |own| self.save_cluster(own))
-                    })?;
+                    is_behind = room.wait_for(restore)? != Some(true);
+                    room.wait_for(|| cluster.map_or(Ok(()), |own| self.save_cluster(own)))?;
                 }
                 Job::CheckCluster(own) => {
                     saved_state::check_cluster(self.saved_cluster()?, Some(own))
@@ -319,7 +322,7 @@ impl<S: StateMachine> Applier<S> {
                 }
                 Job::SaveCluster(own) => {
                     cluster = Some(own);
-                    room.wait_for(stopping, || self.save_cluster(own))?;
+                    room.wait_for(|| self.save_cluster(own))?;
                 }
                 Job::Fail(fatal) => return Err(fatal),
             }
@@ -352,7 +355,7 @@ impl<S: StateMachine> Applier<S> {
         let (index, capture) = (machine.applied.index, Captured::of(&machine.state)?);
         drop(machine);
         // Fails only if the driver has ended, and then the capture is not needed.
-        let _ = self.news.blocking_send(News::Captured(index, capture));
+        let _ = blocking_send(&self.news, News::Captured(index, capture));
         Ok(())
     }
 
@@ -389,8 +392,7 @@ impl<S: StateMachine> Applier<S> {
         tracing::info!(target: "raft_grpc::apply", node = %self.id, "restored a snapshot as of {applied}");
         // Dropping the old state may take long, and entries wait here. If no thread starts, it is
         // dropped at once.
-        let dropping = std::thread::Builder::new().name(format!("drop-state-{}", self.id));
-        let _ = dropping.spawn(move || drop(before));
+        let _ = thread::spawn(format!("drop-state-{}", self.id), move || drop(before));
         Ok(true)
     }
 }
@@ -399,15 +401,13 @@ impl<S: StateMachine> Applier<S> {
 struct Room {
     id: NodeId,
     is_lacking: Arc<AtomicBool>,
+    /// Closed when the node stops.
+    woken: mpsc::Receiver<()>,
 }
 
 impl Room {
     /// Repeats `work` while it fails with [`NoRoom`]. `None` if the node stops first.
-    fn wait_for<T>(
-        &self,
-        stopping: &AtomicBool,
-        mut work: impl FnMut() -> Result<T, Fatal>,
-    ) -> Result<Option<T>, Fatal> {
+    fn wait_for<T>(&self, mut work: impl FnMut() -> Result<T, Fatal>) -> Result<Option<T>, Fatal> {
         let (node, mut pause) = (self.id, NO_ROOM_PAUSES.0);
         let done = loop {
             match work() {
@@ -417,10 +417,9 @@ impl Room {
             if !self.is_lacking.swap(true, Ordering::Relaxed) {
                 tracing::warn!(target: "raft_grpc::apply", %node, "the disk of the state machine is full: nothing is applied until there is room");
             }
-            if stopping.load(Ordering::Acquire) {
+            if raft_env::sync::recv_timeout(&self.woken, pause) == Err(Disconnected) {
                 return Ok(None);
             }
-            std::thread::park_timeout(pause);
             pause = (pause * 2).min(NO_ROOM_PAUSES.1);
         };
         if self.is_lacking.swap(false, Ordering::Relaxed) {

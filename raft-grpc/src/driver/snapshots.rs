@@ -6,11 +6,12 @@ use std::io::{self, BufWriter, Write as _};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc as std_mpsc;
-use std::thread::JoinHandle;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use raft_core::{ChunkOrder, Incoming, Input, LogBase, LogIndex, Node, NodeId, Snapshot};
+use raft_env::thread::{self, JoinHandle};
 use raft_wal::{SnapshotStore, SnapshotWriter, WalError};
+use tokio::time::Instant;
 
 use crate::driver::apply::ApplyQueue;
 use crate::error::{Fatal, catching};
@@ -89,8 +90,7 @@ struct Worker<T> {
 impl<T: Send + 'static> Worker<T> {
     fn start(name: String, work: impl FnMut(T) + Send + 'static) -> io::Result<Self> {
         let (queue, jobs) = std_mpsc::channel();
-        let thread = std::thread::Builder::new().name(name);
-        let thread = thread.spawn(move || jobs.into_iter().for_each(work))?;
+        let thread = thread::spawn(name, move || raft_env::sync::iter(&jobs).for_each(work))?;
         Ok(Self { queue, thread })
     }
 
@@ -243,8 +243,7 @@ impl Snapshots {
             cancelled: Arc::clone(&self.cancelled),
         };
         let news = self.news.clone();
-        let thread = std::thread::Builder::new().name(format!("snapshot-{}", self.id));
-        let thread = thread.spawn(move || {
+        let thread = thread::spawn(format!("snapshot-{}", self.id), move || {
             let cut = catching("its capture", || job.run()).and_then(|cut| cut);
             tell(&news, cut.map(News::Cut));
         });
@@ -286,7 +285,7 @@ impl Drop for Snapshots {
 fn tell(news: &NewsSender, outcome: Result<News, Fatal>) {
     let outcome = outcome.unwrap_or_else(News::Failed);
     // Fails only if the driver has ended, and then the result is not needed.
-    let _ = news.blocking_send(outcome);
+    let _ = raft_env::task::blocking_send(news, outcome);
 }
 
 /// The job of writing one snapshot.
@@ -432,6 +431,6 @@ fn sleep_unless(cancelled: &AtomicBool, time: Duration) {
         && let left = until.saturating_duration_since(Instant::now())
         && !left.is_zero()
     {
-        std::thread::sleep(left.min(STEP));
+        thread::sleep(left.min(STEP));
     }
 }

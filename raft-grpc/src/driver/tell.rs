@@ -1,8 +1,9 @@
 //! Log lines about a node's events, limited in their rate.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use raft_core::{Event, Ignored, NodeId, RoleKind, Term};
+use tokio::time::Instant;
 
 use crate::links::throttle::Throttle;
 

@@ -7,9 +7,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use raft_core::{Instant as Moment, LogIndex, NodeId, RoleKind, Status};
+use raft_env::random;
 
 use super::Driver;
-use crate::random::random;
 use crate::status::Stall;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);

@@ -20,7 +20,7 @@ async fn start(disk: Arc<dyn Disk>, size: u64) -> Host {
     let peers = (1..=size).map(|number| (id(number), format!("localhost:{number}"))).collect();
     let config = config(id(1), ([127, 0, 0, 1], 0).into(), peers);
     let open = move |_: &Path| SharedDisk::on(disk, JOURNAL_HALF_BYTES_MIN);
-    Host::launch(config, None, open).await.expect("it starts")
+    Host::launch(config, NodeIo::default(), open).await.expect("it starts")
 }
 
 /// Whether the host accepts connections from node 2, and connects to it.

@@ -5,8 +5,6 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
-use std::os::unix::fs::OpenOptionsExt as _;
-use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError, mpsc};
 use std::time::Duration;
 
@@ -16,8 +14,9 @@ use tokio::sync::watch;
 use crate::config::{is_note, is_sound};
 use crate::links::wire;
 
-/// The file in the data directory.
-const FILE: &str = "ADDRESSES";
+mod file;
+
+pub(crate) use file::AddressFile;
 
 /// The known addresses.
 #[derive(Debug)]
@@ -31,19 +30,18 @@ pub(crate) struct AddressBook {
 impl AddressBook {
     /// Opens the address book with the addresses from the last run, see [`Contacts::new`].
     pub(crate) fn open(
-        data_dir: &Path,
+        file: AddressFile,
         own: NodeId,
         contact: Contact,
         configured: &BTreeMap<NodeId, String>,
         now_ms: Option<u64>,
     ) -> Self {
-        let path = data_dir.join(FILE);
-        let remembered = match std::fs::read_to_string(&path) {
+        let remembered = match file.read() {
             Ok(text) => parse(&text),
             Err(_) => BTreeMap::new(), // This is the first start, or the file is lost.
         };
         let contacts = Contacts::new(own, contact, configured.clone(), remembered, now_ms);
-        let (saver, changes) = (Saver::start(own, path), watch::Sender::new(0));
+        let (saver, changes) = (Saver::start(own, file), watch::Sender::new(0));
         let book = Self { contacts: Mutex::new(contacts), saver, changes };
         book.save(&book.contacts());
         book
@@ -163,28 +161,19 @@ struct Writing {
 const LAST_TEXT_MAX: Duration = Duration::from_secs(1);
 
 impl Saver {
-    fn start(own: NodeId, path: PathBuf) -> Self {
+    fn start(own: NodeId, file: AddressFile) -> Self {
         let (texts, queue) = mpsc::channel::<String>();
         let (ends, ended) = mpsc::channel();
         let work = move || {
             let _ends = ends;
-            while let Ok(text) = queue.recv() {
+            while let Some(text) = raft_env::sync::recv(&queue) {
                 let newest = queue.try_iter().last().unwrap_or(text);
-                let temporary = path.with_extension("tmp");
-                let written = std::fs::File::options()
-                    .write(true)
-                    .create(true)
-                    .truncate(true)
-                    .mode(0o600)
-                    .open(&temporary)
-                    .and_then(|mut file| std::io::Write::write_all(&mut file, newest.as_bytes()))
-                    .and_then(|()| std::fs::rename(&temporary, &path));
-                if let Err(error) = written {
-                    tracing::debug!(target: "raft_grpc::address_book", node = %own, "cannot write {}: {error}", path.display());
+                if let Err(error) = file.write(&newest) {
+                    tracing::debug!(target: "raft_grpc::address_book", node = %own, "cannot write {}: {error}", file.path().display());
                 }
             }
         };
-        let thread = std::thread::Builder::new().name(format!("addresses-{own}")).spawn(work);
+        let thread = raft_env::thread::spawn(format!("addresses-{own}"), work);
         Self(thread.ok().map(|_| Writing { texts, ended: Mutex::new(ended) }))
     }
 }
@@ -194,7 +183,7 @@ impl Drop for Saver {
         if let Some(Writing { texts, ended }) = self.0.take() {
             drop(texts);
             let ended = ended.into_inner().unwrap_or_else(PoisonError::into_inner);
-            let _ = ended.recv_timeout(LAST_TEXT_MAX);
+            let _ = raft_env::sync::recv_timeout(&ended, LAST_TEXT_MAX);
         }
     }
 }
@@ -224,6 +213,9 @@ fn parse(text: &str) -> BTreeMap<NodeId, Contact> {
 
 #[cfg(test)]
 mod tests {
+    use std::path::Path;
+
+    use super::file::FILE;
     use super::*;
 
     fn id(id: u64) -> NodeId {
@@ -233,7 +225,7 @@ mod tests {
     fn open(dir: &Path, own: u64, now_ms: u64) -> AddressBook {
         let configured = [1, 2].map(|number| (id(number), format!("configured:{number}"))).into();
         let contact = Contact { address: format!("own:{own}"), ..Contact::default() };
-        AddressBook::open(dir, id(own), contact, &configured, Some(now_ms))
+        AddressBook::open(AddressFile::new(dir, None), id(own), contact, &configured, Some(now_ms))
     }
 
     fn address(book: &AddressBook, number: u64) -> String {
@@ -268,7 +260,7 @@ mod tests {
             let (address, note) = (format!("own:{number}"), format!("note {number}"));
             let contact = Contact { address, note, ..Contact::default() };
             AddressBook::open(
-                dirs[number as usize - 1].path(),
+                AddressFile::new(dirs[number as usize - 1].path(), None),
                 id(number),
                 contact,
                 &configured,

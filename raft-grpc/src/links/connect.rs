@@ -5,6 +5,7 @@ use std::io;
 use std::time::Duration;
 
 use raft_core::NodeId;
+use raft_env::random;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::{Channel, Endpoint};
@@ -15,7 +16,6 @@ use crate::links::receipts::{RECEIPTS, ReceiptTimer};
 use crate::links::transport::Connector;
 use crate::links::wire;
 use crate::links::wire::raft_client::RaftClient;
-use crate::random::random;
 
 /// The largest message that either side decodes. A frame is full when it has reached
 /// [`FRAME_BYTES_TARGET`], so it holds at most that much and one more AppendEntries of raft-core's
@@ -157,8 +157,13 @@ async fn connect_to(
     address: &str,
     keepalive_timeout: Duration,
 ) -> Result<RaftClient<Channel>, LinkError> {
-    let connector =
-        Connector::new(&identity.security, identity.resolver.clone(), peer, CONNECT_TIMEOUT);
+    let connector = Connector::new(
+        &identity.security,
+        identity.resolver.clone(),
+        identity.network.clone(),
+        peer,
+        CONNECT_TIMEOUT,
+    );
     let endpoint = Endpoint::from_shared(format!("http://{address}"))?
         .connect_timeout(CONNECT_TIMEOUT)
         .initial_stream_window_size(STREAM_WINDOW_BYTES)

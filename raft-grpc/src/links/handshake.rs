@@ -8,13 +8,14 @@ use std::time::Duration;
 use raft_core::{
     Admission, DirectoryId, Greeting, GroupId, GroupMembers, NodeId, NotAdmitted, Origin,
 };
+use raft_env::net::Network;
+use raft_env::random;
 use tokio::sync::watch;
 
 use crate::links::address_book::AddressBook;
 use crate::links::convert::{incarnation, incarnation_to_wire, node};
 use crate::links::resolver::Resolver;
 use crate::links::wire;
-use crate::random::random;
 use crate::security::{CertificateNames, Security};
 
 mod members;
@@ -45,6 +46,8 @@ pub(crate) struct Identity {
     life: u64,
     pub(crate) book: AddressBook,
     pub(crate) resolver: Resolver,
+    /// The replacement for TCP, if there is one.
+    pub(crate) network: Option<Arc<dyn Network>>,
     /// How this node and the others authenticate each other.
     pub(crate) security: Security,
     /// The processes that are connected.
@@ -77,6 +80,13 @@ impl Peer {
 }
 
 impl Identity {
+    /// Lets the node call others over this network instead of TCP.
+    pub(crate) fn on(self, network: Option<Arc<dyn Network>>) -> Self {
+        let Some(dns) = network.clone() else { return self };
+        let resolver = Resolver::with_lookup(LOOKUP_PATIENCE, move |host| dns.lookup(host));
+        Self { resolver, network, ..self }
+    }
+
     /// Creates the identity of a node on which no group runs yet.
     pub(crate) fn new(
         cluster: String,
@@ -92,6 +102,7 @@ impl Identity {
             life: random(),
             book,
             resolver: Resolver::new(LOOKUP_PATIENCE),
+            network: None,
             security,
             visitors: Arc::default(),
             admission: Mutex::new(Admission::with_directory(id, DirectoryId::new(incarnation))),

@@ -14,8 +14,8 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use raft_core::NodeId;
+use raft_env::net::Listener;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::net::TcpListener;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::task::JoinSet;
 use tokio::time::{Sleep, sleep};
@@ -49,7 +49,7 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 /// Accepts connections until `stop`, then closes the port.
 pub(crate) async fn accept(
     node: NodeId,
-    listener: TcpListener,
+    listener: Listener,
     security: Security,
     accepted: mpsc::Sender<io::Result<Connection>>,
     stop: CancellationToken,
@@ -73,7 +73,7 @@ pub(crate) async fn accept(
                 arrival.refuse(format_args!("{CONNECTIONS_MAX} are open already"));
                 continue;
             };
-            if let Err(error) = stream.set_nodelay(true) {
+            if let Some(Err(error)) = stream.as_tcp().map(|tcp| tcp.set_nodelay(true)) {
                 tracing::debug!(target: "raft_grpc::listener", %node, %address, "cannot set TCP_NODELAY: {error}");
             }
             let Some(credentials) = security.credentials() else {

@@ -1,18 +1,17 @@
 //! The network of a node: one port and one set of connections, shared by all its groups.
 
-use std::net::{SocketAddr, TcpListener};
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use raft_core::GroupId;
+use raft_env::net::Listener;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tonic::transport::Server;
 
-use crate::config::NodeConfig;
-use crate::error::StartError;
 use crate::groups::dispatch::Groups;
 use crate::links::connect::{
     CONNECTION_WINDOW_BYTES, KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT, STREAM_WINDOW_BYTES,
@@ -43,22 +42,6 @@ pub(crate) struct Network {
     stop: CancellationToken,
 }
 
-/// Binds the port, or uses the bound one, and returns its address.
-pub(crate) fn listen(
-    config: &NodeConfig,
-    bound: Option<TcpListener>,
-) -> Result<(SocketAddr, tokio::net::TcpListener), StartError> {
-    let listen = || {
-        let listener = match bound {
-            Some(bound) => bound,
-            None => TcpListener::bind(config.listen)?,
-        };
-        listener.set_nonblocking(true)?;
-        Ok((listener.local_addr()?, tokio::net::TcpListener::from_std(listener)?))
-    };
-    listen().map_err(|source| StartError::Listen { address: config.listen, source })
-}
-
 impl Network {
     /// Creates the network of a node on which no group runs yet.
     pub(crate) fn new(identity: &Arc<Identity>, local_addr: SocketAddr) -> Arc<Self> {
@@ -77,7 +60,7 @@ impl Network {
 
     /// Starts the tasks that accept connections and serve them. The health service reports
     /// `SERVING` until `draining`.
-    pub(crate) fn serve(&self, listener: tokio::net::TcpListener, draining: CancellationToken) {
+    pub(crate) fn serve(&self, listener: Listener, draining: CancellationToken) {
         let Self { identity, tasks, stop, .. } = self;
         tracing::info!(target: "raft_grpc::network", node = %identity.id, cluster = identity.cluster, "listening on {}", self.local_addr);
         let service = Service {

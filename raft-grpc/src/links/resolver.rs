@@ -72,9 +72,7 @@ impl Resolver {
     /// a name.
     #[must_use]
     pub fn new(patience: Duration) -> Self {
-        Self::with_lookup(patience, |host| async move {
-            Ok(tokio::net::lookup_host((host, 0)).await?.collect())
-        })
+        Self::with_lookup(patience, raft_env::net::lookup)
     }
 
     /// Like [`Self::new`], with another function that finds the addresses of a name.

@@ -12,10 +12,10 @@ use std::time::Duration;
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioIo;
 use raft_core::NodeId;
+use raft_env::net::{Network, Stream, connect_any};
 use rustls::PeerIncompatible;
 use rustls::pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::net::TcpStream;
 use tokio_rustls::{TlsAcceptor, TlsConnector, TlsStream};
 use tonic::transport::Uri;
 use tower_service::Service;
@@ -33,8 +33,8 @@ const TLS_ALERT: u8 = 0x15;
 /// A plaintext or TLS connection to another node.
 #[derive(Debug)]
 pub(crate) enum Transport {
-    Plain(TcpStream),
-    Tls(Box<TlsStream<TcpStream>>),
+    Plain(Stream),
+    Tls(Box<TlsStream<Stream>>),
 }
 
 /// The address and the certificate's names of an accepted connection.
@@ -56,7 +56,7 @@ impl Remote {
 
 /// Accepts a TLS connection whose caller has a valid certificate.
 pub(crate) async fn accept_tls(
-    stream: TcpStream,
+    stream: Stream,
     credentials: &Credentials,
 ) -> Result<(Transport, CertificateNames), String> {
     let acceptor = TlsAcceptor::from(Arc::clone(&credentials.server));
@@ -67,7 +67,7 @@ pub(crate) async fn accept_tls(
     Ok((Transport::Tls(Box::new(stream)), names))
 }
 
-fn names_in(stream: &TlsStream<TcpStream>) -> CertificateNames {
+fn names_in(stream: &TlsStream<Stream>) -> CertificateNames {
     let certificates = stream.get_ref().1.peer_certificates();
     let own = certificates.and_then(<[_]>::first);
     own.map(CertificateNames::of).unwrap_or_default()
@@ -101,6 +101,10 @@ pub(crate) fn begins_as_tls(first: u8) -> bool {
 #[derive(Clone)]
 pub(crate) struct Connector {
     http: HttpConnector<Resolver>,
+    /// The replacement for TCP, if there is one.
+    network: Option<Arc<dyn Network>>,
+    resolver: Resolver,
+    connect_timeout: Duration,
     tls: Option<TlsTo>,
 }
 
@@ -116,10 +120,11 @@ impl Connector {
     pub(crate) fn new(
         security: &Security,
         resolver: Resolver,
+        network: Option<Arc<dyn Network>>,
         peer: NodeId,
         connect_timeout: Duration,
     ) -> Self {
-        let mut http = HttpConnector::new_with_resolver(resolver);
+        let mut http = HttpConnector::new_with_resolver(resolver.clone());
         http.set_nodelay(true);
         http.set_connect_timeout(Some(connect_timeout));
         let tls = match security {
@@ -128,12 +133,21 @@ impl Connector {
                 Some(TlsTo { name: rotation.name_of(peer), credentials: rotation.current() })
             }
         };
-        Self { http, tls }
+        Self { http, network, resolver, connect_timeout, tls }
+    }
+
+    async fn dial(&mut self, uri: Uri) -> Result<Stream, tonic::codegen::StdError> {
+        let Some(network) = &self.network else {
+            return Ok(self.http.call(uri).await?.into_inner().into());
+        };
+        let hosts = self.resolver.resolve(uri.host().unwrap_or_default()).await?;
+        let port = uri.port_u16().unwrap_or(80);
+        Ok(connect_any(&**network, &hosts, port, self.connect_timeout).await?)
     }
 }
 
 impl TlsTo {
-    async fn connect(self, stream: TcpStream) -> io::Result<Transport> {
+    async fn connect(self, stream: Stream) -> io::Result<Transport> {
         let Self { name, credentials } = self;
         let server = ServerName::try_from(name.clone()).map_err(io::Error::other)?;
         let connector = TlsConnector::from(Arc::clone(&credentials.client));
@@ -161,10 +175,10 @@ impl Service<Uri> for Connector {
     }
 
     fn call(&mut self, uri: Uri) -> Self::Future {
-        let (connecting, tls) = (self.http.call(uri), self.tls.clone());
+        let mut this = self.clone();
         Box::pin(async move {
-            let stream = connecting.await?.into_inner();
-            let (transport, is_checked) = match tls {
+            let stream = this.dial(uri).await?;
+            let (transport, is_checked) = match this.tls {
                 None => (Transport::Plain(stream), false),
                 Some(tls) => (tls.connect(stream).await?, true),
             };
@@ -304,7 +318,7 @@ impl AsyncWrite for Transport {
 mod tests {
     use rustls::pki_types::pem::PemObject as _;
     use rustls::pki_types::{CertificateDer, PrivateKeyDer};
-    use tokio::net::TcpListener;
+    use tokio::net::{TcpListener, TcpStream};
 
     use super::*;
     use crate::security::testing::{Authority, VALID};
@@ -348,7 +362,7 @@ mod tests {
             (&ours, &["*.prod.raft.internal"], Some("its certificate names *.prod")),
             (&theirs, &[NAME], Some("UnknownIssuer")),
         ] {
-            let stream = TcpStream::connect(serve(authority, names).await).await.unwrap();
+            let stream = TcpStream::connect(serve(authority, names).await).await.unwrap().into();
             let to = TlsTo { name: NAME.into(), credentials: Arc::clone(&credentials) };
             let refused = to.connect(stream).await.map(|_| ()).map_err(|error| error.to_string());
             match (&refused, refusal) {

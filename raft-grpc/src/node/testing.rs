@@ -77,10 +77,8 @@ async fn start_with(
     listener: TcpListener,
     disk: Arc<dyn Disk>,
 ) -> (RaftHandle<Count>, NodeTask) {
-    let open = move |config: WalConfig, on_completion| {
-        Wal::open_on(Arc::clone(&disk), config, on_completion)
-    };
-    launch(config, Some(listener), Count(0), Box::new(open)).await.expect("it starts")
+    let io = NodeIo::bound_to(listener).disk(disk);
+    super::start_with(io, config, Count(0)).await.expect("it starts")
 }
 
 pub(crate) fn config(

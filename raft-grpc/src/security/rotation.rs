@@ -85,7 +85,7 @@ impl Rotation {
                 tracing::info!(%node, %file, "the certificates have changed: new connections use the new ones");
                 // A blocking thread checks the file, because a file system may hang.
                 let (node, key) = (*node, paths.key.clone());
-                drop(tokio::task::spawn_blocking(move || warn_about_access(node, &key)));
+                drop(raft_env::task::spawn_blocking(move || warn_about_access(node, &key)));
             }
             News::Restored => {
                 tracing::info!(%node, "the certificate files match those in use again");

@@ -80,7 +80,8 @@ impl Chronicle {
             return;
         }
         self.count += 1;
-        let event = NodeEvent { number: self.count, at: SystemTime::now(), event: event.clone() };
+        let event =
+            NodeEvent { number: self.count, at: raft_env::wall_clock(), event: event.clone() };
         let mut last = lock(&self.last);
         if last.len() == EVENTS_KEPT {
             last.pop_front();

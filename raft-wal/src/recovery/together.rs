@@ -31,7 +31,7 @@ pub(crate) fn scan_all(
     let mut buffer = Vec::new();
     let mut scans = Vec::from_iter(unread.next(&mut buffer));
     let is_long = |(_, scan): &(usize, Scan)| scan.bytes >= SECOND_THREAD_FROM;
-    let second = scans.first().is_some_and(is_long);
+    let second = scans.first().is_some_and(is_long) && !raft_env::is_simulated();
     thread::scope(|scope| {
         let all = || unread.all(Vec::new());
         let second = second.then(|| thread::Builder::new().spawn_scoped(scope, all));

@@ -3,8 +3,10 @@
 use std::collections::VecDeque;
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
+
+use raft_env::sync::wait_while;
 
 use super::{SecondHandle, SharedDiskStats, lock};
 use crate::format::journal::JournalRecord;
@@ -75,7 +77,7 @@ impl Commit {
             durable: 0,
             syncing: false,
             away: 0,
-            last_end: Instant::now(),
+            last_end: raft_env::now(),
             last_took: Duration::ZERO,
             stats: SharedDiskStats::default(),
         };
@@ -126,14 +128,18 @@ impl Commit {
         while state.durable < ticket {
             state.check()?;
             if state.syncing {
-                state = self.changed.wait(state).unwrap_or_else(PoisonError::into_inner);
+                drop(state);
+                let waits = |state: &mut State| {
+                    state.syncing && state.durable < ticket && state.failed.is_none()
+                };
+                state = wait_while(&self.changed, &self.state, None, waits);
                 continue;
             }
             state.syncing = true;
             state = self.wait_for_the_others(state);
             let batch = state.take_batch(self.batch_bytes_max);
             drop(state);
-            let begin = Instant::now();
+            let begin = raft_env::now();
             // A panic is a bug, but the waiting threads must still learn of it.
             let outcome = catch_unwind(AssertUnwindSafe(|| sync(&batch)));
             let outcome = outcome.unwrap_or_else(|_| Err(io::Error::other("a panic")));
@@ -148,15 +154,15 @@ impl Commit {
     /// next batch just after a sync has ended, and would find that the next one has just begun
     /// without it. Waiting at most half the time of a sync saves a whole one. Logs that were not in
     /// the last sync are not waited for.
-    fn wait_for_the_others<'a>(&self, state: MutexGuard<'a, State>) -> MutexGuard<'a, State> {
+    fn wait_for_the_others<'a>(&'a self, state: MutexGuard<'a, State>) -> MutexGuard<'a, State> {
         let until = state.last_end + state.last_took / 2;
-        let left = until.saturating_duration_since(Instant::now());
+        let left = until.saturating_duration_since(raft_env::now());
         if state.away == 0 || left.is_zero() {
             return state;
         }
         let are_away = |state: &mut State| state.away > 0 && state.failed.is_none();
-        let waited = self.changed.wait_timeout_while(state, left, are_away);
-        waited.unwrap_or_else(PoisonError::into_inner).0
+        drop(state);
+        wait_while(&self.changed, &self.state, Some(left), are_away)
     }
 }
 
@@ -185,7 +191,7 @@ impl State {
             Ok(()) => {
                 self.durable += batch.len() as u64;
                 self.away = batch.len();
-                self.last_end = Instant::now();
+                self.last_end = raft_env::now();
                 self.last_took = self.last_end - begin;
                 self.stats.syncs += 1;
                 self.stats.bytes += batch.iter().map(Queued::bytes).sum::<u64>();

@@ -1,6 +1,8 @@
 //! Tests of a log that waits for room: what wakes it, and how often it asks.
 
 use std::sync::mpsc::{Receiver, channel};
+use std::thread;
+use std::time::Instant;
 
 use raft_core::{HardState, LogIndex, Membership, NodeId, Payload, Term, Timestamp};
 

@@ -4,9 +4,10 @@ use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use raft_core::{Entry, LogBase, Write};
+use raft_env::now;
 
 use super::timers::{Timers, take_due};
 use super::{Completion, Job, OnCompletion, OnRewritten, Queue, Shared, lock};
@@ -87,7 +88,7 @@ impl Writer {
     }
 
     fn run(&mut self) -> Result<(), Failed> {
-        self.timers.check_files_later(Instant::now());
+        self.timers.check_files_later(now());
         loop {
             let done = match self.next_work() {
                 Work::Writes(mut batch) => self.write_when_there_is_room(&mut batch),
@@ -116,7 +117,7 @@ impl Writer {
 
     /// Waits for work. Takes queued writes together, so that they share the next sync.
     fn next_work(&self) -> Work {
-        let timeout = self.timers.next().map(|at| at.saturating_duration_since(Instant::now()));
+        let timeout = self.timers.next().map(|at| at.saturating_duration_since(now()));
         let ready =
             |queue: &Queue| queue.closed || !queue.jobs.is_empty() || !queue.findings.is_empty();
         let mut queue = self.shared.wait(timeout, ready);
@@ -192,7 +193,7 @@ impl Writer {
     }
 
     fn check_files_if_due(&mut self) -> Result<(), WalError> {
-        let now = Instant::now();
+        let now = raft_env::now();
         if !take_due(&mut self.timers.files, now) {
             return Ok(());
         }
@@ -220,7 +221,7 @@ impl Writer {
 
     /// Makes the batch durable, and only then acknowledges it, always as a whole.
     fn write(&mut self, batch: &mut Vec<Write>) -> Result<(), WalError> {
-        let mut started = Instant::now();
+        let mut started = now();
         let segment = self.log.segment_id();
         // A roll must not add a file to a directory that has replaced this one.
         self.log.check_segment()?;
@@ -228,16 +229,16 @@ impl Writer {
         let mut waited = false;
         while let Err(error) = self.log.sync() {
             self.wait_for_room(error, &mut waited, batch)?;
-            started = Instant::now(); // Waiting for room does not make the disk slow.
+            started = now(); // Waiting for room does not make the disk slow.
         }
-        let took = started.elapsed();
+        let took = now() - started;
         // A sync of a deleted file succeeds too. A new segment depends on the one before it.
         let has_rolled = self.log.segment_id() != segment;
         if has_rolled { self.log.check_files() } else { self.log.check_segment() }?;
         if has_rolled || waited && !self.log.lacks_spare() {
             self.space_is_ample();
         }
-        self.timers.mark_later(Instant::now());
+        self.timers.mark_later(now());
         self.tell_room();
         let room = batch.iter().map(|write| batch_bytes(Log::write_bytes(write))).sum();
         self.shared.backlog.fetch_sub(room, Ordering::AcqRel);
@@ -296,7 +297,7 @@ impl Writer {
     fn do_chores(&mut self) -> Result<(), WalError> {
         self.check_files_if_due()?;
         self.take_findings()?;
-        let now = Instant::now();
+        let now = raft_env::now();
         // On a full disk the remaining room is for votes.
         if take_due(&mut self.timers.mark, now) && !self.shared.space_low.load(Ordering::Relaxed) {
             unless_full(self.log.mark())?;
@@ -329,14 +330,14 @@ impl Writer {
                 }
                 Finding::Spare(Err(error)) if error.is_no_space() => {
                     self.log.spare_failed();
-                    self.timers.ask_for_room_later(Instant::now());
+                    self.timers.ask_for_room_later(now());
                     self.space_is_low(&error);
                 }
                 // A caller that submits only as much as there is room for would otherwise wait
                 // forever.
                 Finding::Spare(Err(error)) => return Err(error),
                 Finding::Scrubbed(scrubbed) => {
-                    self.timers.scrub_later(Instant::now());
+                    self.timers.scrub_later(now());
                     let mut stats = lock(&self.shared.stats);
                     stats.scrubbed_bytes += scrubbed.bytes();
                     stats.damages += u64::from(scrubbed.damage().is_some());

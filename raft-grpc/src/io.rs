@@ -1,0 +1,82 @@
+//! The network and the disk under a node.
+
+use std::fmt;
+use std::net::{SocketAddr, TcpListener};
+use std::sync::Arc;
+
+use raft_env::Disk;
+use raft_env::net::{Listener, Network};
+
+use crate::config::NodeConfig;
+use crate::error::StartError;
+
+/// The network and the disk for [`start_with`](crate::start_with). By default, those of the system.
+///
+/// ```
+/// # use std::sync::Arc;
+/// let in_memory = raft_grpc::NodeIo::default().disk(Arc::new(raft_wal::sim::SimDisk::new(7)));
+/// ```
+#[derive(Default)]
+#[non_exhaustive]
+pub struct NodeIo {
+    pub(crate) network: Option<Arc<dyn Network>>,
+    pub(crate) disk: Option<Arc<dyn Disk>>,
+    listener: Option<Listener>,
+    /// Becomes `listener` inside the runtime.
+    bound: Option<TcpListener>,
+}
+
+impl NodeIo {
+    /// Listens, connects and looks up names on this network instead of TCP. TLS still applies.
+    #[must_use]
+    pub fn network(self, network: Arc<dyn Network>) -> Self {
+        Self { network: Some(network), ..self }
+    }
+
+    /// Accepts the other nodes from this listener, instead of at [`NodeConfig::listen`].
+    #[must_use]
+    pub fn listener(self, listener: Listener) -> Self {
+        Self { listener: Some(listener), ..self }
+    }
+
+    /// Keeps the log, the snapshots and the addresses on this disk, instead of in
+    /// [`NodeConfig::data_dir`], which then only serves messages. No other node may use the disk.
+    #[must_use]
+    pub fn disk(self, disk: Arc<dyn Disk>) -> Self {
+        Self { disk: Some(disk), ..self }
+    }
+
+    pub(crate) fn bound_to(listener: TcpListener) -> Self {
+        Self { bound: Some(listener), ..Self::default() }
+    }
+
+    /// Fills in what a simulation provides, and the address of a port that is bound already.
+    pub(crate) fn complete(&mut self, config: &mut NodeConfig) {
+        self.network = self.network.take().or_else(raft_env::net::network);
+        self.disk = self.disk.take().or_else(|| raft_env::disk(&config.data_dir));
+        let bound = self.bound.as_ref().and_then(|bound| bound.local_addr().ok());
+        let given = self.listener.as_ref().map(Listener::local_addr);
+        config.listen = given.or(bound).unwrap_or(config.listen);
+    }
+
+    /// Binds the port, or takes the bound one.
+    pub(crate) fn listen(&mut self, address: SocketAddr) -> Result<Listener, StartError> {
+        let register = |bound: TcpListener| {
+            bound.set_nonblocking(true)?;
+            tokio::net::TcpListener::from_std(bound)?.try_into()
+        };
+        let listener = match (self.listener.take(), self.bound.take(), &self.network) {
+            (Some(listener), ..) => Ok(listener),
+            (None, Some(bound), _) => register(bound),
+            (None, None, Some(network)) => network.listen(address),
+            (None, None, None) => TcpListener::bind(address).and_then(register),
+        };
+        listener.map_err(|source| StartError::Listen { address, source })
+    }
+}
+
+impl fmt::Debug for NodeIo {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("NodeIo").field("network", &self.network).finish_non_exhaustive()
+    }
+}
