@@ -226,7 +226,7 @@ pub(crate) fn certificate_expires(timestamp: u64) {
 /// Warns if no recorder is installed: metrics that are created without one never record anything.
 fn warn_without_recorder() {
     // The recorder that does nothing has no size.
-    if metrics::with_recorder(|recorder| size_of_val(recorder)) == 0 {
+    if metrics::with_recorder(|recorder| size_of_val(recorder)) == 0 && !raft_env::is_simulated() {
         tracing::warn!(
             "no metrics: to have them, install a recorder for version 0.24 of the crate `metrics` \
              before the node starts, such as metrics-exporter-prometheus 0.18"

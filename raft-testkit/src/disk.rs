@@ -1,0 +1,138 @@
+//! A [`SimDisk`] whose syncs take virtual time, and whose power can fail at any operation.
+
+use std::io;
+use std::sync::{Arc, Condvar, Mutex};
+use std::time::Duration;
+
+use raft_env::sync::{lock, wait_while};
+use raft_env::{Disk, DiskFile};
+use raft_wal::sim::SimDisk;
+
+/// The longest sync of a healthy disk.
+pub(crate) const SYNC_TIME_MAX: Duration = Duration::from_millis(2);
+
+/// The state of a machine's disk beside its content.
+#[derive(Debug)]
+pub(crate) struct Control {
+    pub(crate) sync_time_max: Duration,
+    /// How many more changes succeed before the power fails.
+    pub(crate) changes_left: Option<u32>,
+    /// A thread waits for the machine to be turned off.
+    pub(crate) has_lost_power: bool,
+    /// A task waits for a thread, so that time cannot pass.
+    pub(crate) is_hurried: bool,
+    pub(crate) is_deleted: bool,
+}
+
+impl Default for Control {
+    fn default() -> Self {
+        Self {
+            sync_time_max: SYNC_TIME_MAX,
+            changes_left: None,
+            has_lost_power: false,
+            is_hurried: false,
+            is_deleted: false,
+        }
+    }
+}
+
+/// A disk or a file, with the control of its machine.
+pub(crate) struct Timed<T> {
+    pub(crate) inner: T,
+    pub(crate) control: Arc<Mutex<Control>>,
+}
+
+impl<T> Timed<T> {
+    fn before_change(&self) -> io::Result<()> {
+        let mut control = lock(&self.control);
+        control.has_lost_power |= control.changes_left == Some(0);
+        control.changes_left = control.changes_left.and_then(|left| left.checked_sub(1));
+        if !control.has_lost_power {
+            return Ok(());
+        }
+        drop(control);
+        self.wait(Duration::MAX, |_| true);
+        Err(io::Error::other("the power has failed"))
+    }
+
+    fn before_sync(&self) -> io::Result<()> {
+        let max = lock(&self.control).sync_time_max;
+        let time = max.mul_f64((raft_env::random() % 1024) as f64 / 1024.0);
+        self.wait(time, |control| control.sync_time_max == max);
+        self.before_change()
+    }
+
+    fn wait(&self, time: Duration, lasts: impl Fn(&Control) -> bool) {
+        let lasts = |control: &mut Control| !control.is_hurried && lasts(control);
+        drop(wait_while(&Condvar::new(), &self.control, Some(time), lasts));
+    }
+
+    fn file(&self, inner: Box<dyn DiskFile>) -> Box<dyn DiskFile> {
+        Box::new(Timed { inner, control: Arc::clone(&self.control) })
+    }
+}
+
+impl Disk for Timed<SimDisk> {
+    fn list(&self) -> io::Result<Vec<String>> {
+        self.inner.list()
+    }
+
+    fn create(&self, name: &str) -> io::Result<Box<dyn DiskFile>> {
+        self.before_change()?;
+        if lock(&self.control).is_deleted {
+            return Err(io::ErrorKind::NotFound.into());
+        }
+        Ok(self.file(self.inner.create(name)?))
+    }
+
+    fn open(&self, name: &str) -> io::Result<Box<dyn DiskFile>> {
+        Ok(self.file(self.inner.open(name)?))
+    }
+
+    fn open_to_write(&self, name: &str) -> io::Result<Box<dyn DiskFile>> {
+        Ok(self.file(self.inner.open_to_write(name)?))
+    }
+
+    fn rename(&self, from: &str, to: &str) -> io::Result<()> {
+        self.before_change()?;
+        self.inner.rename(from, to)
+    }
+
+    fn remove(&self, name: &str) -> io::Result<()> {
+        self.before_change()?;
+        self.inner.remove(name)
+    }
+
+    fn is_in_place(&self, _: &str) -> bool {
+        !lock(&self.control).is_deleted
+    }
+
+    fn sync_directory(&self) -> io::Result<()> {
+        self.before_sync()?;
+        self.inner.sync_directory()
+    }
+
+    fn random(&self) -> io::Result<u64> {
+        self.inner.random()
+    }
+}
+
+impl DiskFile for Timed<Box<dyn DiskFile>> {
+    fn bytes(&self) -> io::Result<u64> {
+        self.inner.bytes()
+    }
+
+    fn read_at(&self, into: &mut [u8], offset: u64) -> io::Result<usize> {
+        self.inner.read_at(into, offset)
+    }
+
+    fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<usize> {
+        self.before_change()?;
+        self.inner.write_at(bytes, offset)
+    }
+
+    fn sync(&self) -> io::Result<()> {
+        self.before_sync()?;
+        self.inner.sync()
+    }
+}

@@ -1,0 +1,15 @@
+#![doc = include_str!("../README.md")]
+
+mod disk;
+mod fabric;
+mod machine;
+mod process;
+mod sockets;
+mod threads;
+mod trace;
+mod world;
+
+pub use fabric::Link;
+pub use machine::{Machine, Task};
+pub use sockets::Dns;
+pub use world::World;

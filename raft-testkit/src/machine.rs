@@ -1,0 +1,286 @@
+//! A simulated machine, and what can happen to it.
+
+use std::cell::{Cell, RefCell};
+use std::fmt;
+use std::net::IpAddr;
+use std::pin::Pin;
+use std::rc::Rc;
+use std::sync::{Arc, Mutex};
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use fastrand::Rng;
+use raft_env::sync::lock;
+use raft_wal::sim::SimDisk;
+use tokio::sync::oneshot;
+
+use crate::disk::{Control, SYNC_TIME_MAX};
+use crate::fabric::Fabric;
+use crate::process::{Hardware, Process};
+use crate::sockets::{Directory, Dns, Sockets};
+use crate::trace::Trace;
+
+/// What the machines of a world share.
+pub(crate) struct Shared {
+    pub(crate) now: Cell<Duration>,
+    pub(crate) rng: RefCell<Rng>,
+    pub(crate) fabric: RefCell<Fabric>,
+    pub(crate) directory: Arc<Mutex<Directory>>,
+    pub(crate) trace: Trace,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Halt {
+    Paused,
+    Suspended,
+}
+
+/// A machine with an address, a disk and clocks, on which at most one process runs. Clones are the
+/// same machine. Only the test may control it, not a task on a machine.
+#[derive(Clone)]
+pub struct Machine(Rc<State>);
+
+struct State {
+    shared: Rc<Shared>,
+    name: Arc<str>,
+    ip: Cell<IpAddr>,
+    hardware: RefCell<Hardware>,
+    process: RefCell<Option<Process>>,
+    halt: Cell<Option<Halt>>,
+    is_on: Cell<bool>,
+}
+
+impl Machine {
+    pub(crate) fn new(shared: &Rc<Shared>, name: &str, ip: IpAddr) -> Self {
+        let hardware = Hardware {
+            disk: SimDisk::new(shared.rng.borrow_mut().u64(..)),
+            control: Arc::default(),
+            sockets: Sockets { ip, directory: Arc::clone(&shared.directory), dns: Arc::default() },
+            clock_offset_ms: Rc::default(),
+        };
+        Self(Rc::new(State {
+            shared: Rc::clone(shared),
+            name: name.into(),
+            ip: Cell::new(ip),
+            hardware: RefCell::new(hardware),
+            process: RefCell::default(),
+            halt: Cell::default(),
+            is_on: Cell::new(false),
+        }))
+    }
+
+    /// Its name in the trace.
+    #[must_use]
+    pub fn name(&self) -> &str {
+        &self.0.name
+    }
+
+    /// Its address.
+    #[must_use]
+    pub fn ip(&self) -> IpAddr {
+        self.0.ip.get()
+    }
+
+    /// Turns the machine off, and gives it another address of the [world](crate::World).
+    pub fn move_to(&self, ip: IpAddr) {
+        self.power_off();
+        self.0.ip.set(ip);
+        self.0.hardware.borrow_mut().sockets.ip = ip;
+    }
+
+    /// Runs a task in the machine's process. Turns the machine on and starts a process if necessary.
+    ///
+    /// # Panics
+    /// If another machine with the same address is turned on.
+    pub fn spawn<T: 'static>(&self, task: impl Future<Output = T> + 'static) -> Task<T> {
+        let State { shared, hardware, process, .. } = &*self.0;
+        if !self.0.is_on.replace(true) {
+            let is_free = shared.fabric.borrow_mut().online.insert(self.ip());
+            assert!(is_free, "another machine is on at the address of {}", self.name());
+        }
+        self.wake();
+        let mut process = process.borrow_mut();
+        let process = process.get_or_insert_with(|| {
+            let (host, rng) =
+                (shared.fabric.borrow().host(self.ip()), shared.rng.borrow_mut().fork());
+            Process::start(hardware.borrow().clone(), host, rng, shared.now.get())
+        });
+        let (done, result) = oneshot::channel();
+        process.spawn(async move { drop(done.send(task.await)) });
+        Task(result)
+    }
+
+    /// Whether it is turned on, with or without a process.
+    #[must_use]
+    pub fn is_on(&self) -> bool {
+        self.0.is_on.get()
+    }
+
+    /// Whether it has a process that is neither paused nor suspended.
+    #[must_use]
+    pub fn is_running(&self) -> bool {
+        self.due().is_some()
+    }
+
+    /// Kills the process, as `kill -9` does: its connections close, and all its writes stay.
+    pub fn kill(&self) {
+        self.disk().restart();
+        if self.0.halt.take() == Some(Halt::Suspended) {
+            self.0.shared.fabric.borrow_mut().online.insert(self.ip());
+        }
+        let control = Arc::clone(&self.0.hardware.borrow().control);
+        if let Some(process) = self.0.process.take() {
+            self.0.shared.trace.lines().is_muted = true;
+            process.kill();
+            self.0.shared.trace.lines().is_muted = false;
+        }
+        let mut control = lock(&control);
+        *control = Control { sync_time_max: control.sync_time_max, ..Control::default() };
+    }
+
+    /// Cuts the power: a random part of what is not synced is lost, and nothing answers at its
+    /// address.
+    pub fn power_off(&self) {
+        self.disk().crash();
+        self.kill();
+        if self.0.is_on.replace(false) {
+            self.0.shared.fabric.borrow_mut().online.remove(&self.ip());
+        }
+    }
+
+    /// Cuts the power after the process has made so many more changes to the disk.
+    pub fn power_off_after(&self, changes: u32) {
+        self.control(|control| control.changes_left = Some(changes));
+    }
+
+    /// Stops the process, as `SIGSTOP` does. Its clocks go on, and its sockets receive.
+    pub fn pause(&self) {
+        if self.is_running() {
+            self.0.halt.set(Some(Halt::Paused));
+        }
+    }
+
+    /// Suspends the machine: nothing answers at its address, and its monotonic clock stands still.
+    pub fn suspend(&self) {
+        if self.is_running() {
+            self.0.halt.set(Some(Halt::Suspended));
+            self.0.shared.fabric.borrow_mut().online.remove(&self.ip());
+        }
+    }
+
+    /// Goes on after [`pause`](Self::pause) or [`suspend`](Self::suspend).
+    pub fn resume(&self) {
+        let Some(halt) = self.0.halt.take() else { return };
+        self.0.shared.fabric.borrow_mut().online.insert(self.ip());
+        let now = self.0.shared.now.get();
+        self.run(|process| process.skip(now, halt == Halt::Suspended));
+    }
+
+    /// Lets the threads whose name begins with `prefix` hang at one of their next waits, with any
+    /// lock that they have just got; `None` lets them go on. `"apply"` is the state machine.
+    pub fn stall_threads(&self, prefix: Option<&str>) {
+        if let Some(process) = &*self.0.process.borrow() {
+            process.stall_threads(prefix.map(Into::into));
+        }
+    }
+
+    /// Sets how far the wall clock is ahead of the true time, or behind.
+    pub fn set_clock_offset_ms(&self, offset: i64) {
+        self.0.hardware.borrow().clock_offset_ms.set(offset);
+    }
+
+    /// Sets how the name server answers this machine.
+    pub fn set_dns(&self, dns: Dns) {
+        *lock(&self.0.hardware.borrow().sockets.dns) = dns;
+    }
+
+    /// The disk, to fill or damage it. It stands for every directory that the process opens as a
+    /// log or by [`raft_env::disk`].
+    #[must_use]
+    pub fn disk(&self) -> SimDisk {
+        self.0.hardware.borrow().disk.clone()
+    }
+
+    /// Kills the process, and gives the machine an empty disk.
+    pub fn wipe(&self) {
+        self.kill();
+        self.0.hardware.borrow_mut().disk = SimDisk::new(self.0.shared.rng.borrow_mut().u64(..));
+    }
+
+    /// Deletes the directory under the running process.
+    pub fn delete_directory(&self) {
+        let disk = self.disk();
+        for name in disk.names() {
+            disk.take(&name);
+        }
+        self.control(|control| control.is_deleted = self.0.process.borrow().is_some());
+    }
+
+    /// Lets each sync take a random time up to this one; `None` for a healthy disk. Syncs that are
+    /// under way end now.
+    pub fn set_sync_time(&self, max: Option<Duration>) {
+        self.control(|control| control.sync_time_max = max.unwrap_or(SYNC_TIME_MAX));
+    }
+
+    fn control<T>(&self, change: impl FnOnce(&mut Control) -> T) -> T {
+        change(&mut lock(&self.0.hardware.borrow().control))
+    }
+
+    /// When the process must run next.
+    pub(crate) fn due(&self) -> Option<Duration> {
+        let process = self.0.process.borrow();
+        process.as_ref().filter(|_| self.0.halt.get().is_none()).map(|process| process.due)
+    }
+
+    /// Brings the process up to date before something happens to it, and lets it run in this tick.
+    pub(crate) fn wake(&self) {
+        let now = self.0.shared.now.get();
+        if self.due().is_some_and(|due| due > now) {
+            self.run(|process| {
+                process.run_tasks(now);
+                process.due = now;
+            });
+        }
+    }
+
+    pub(crate) fn step(&self) {
+        let now = self.0.shared.now.get();
+        self.run(|process| process.step(now));
+        if self.control(|control| control.has_lost_power) {
+            tracing::info!("{} loses its power", self.name());
+            self.power_off();
+        }
+    }
+
+    fn run(&self, work: impl FnOnce(&mut Process)) {
+        let trace = &self.0.shared.trace;
+        trace.lines().source = Some(Arc::clone(&self.0.name));
+        self.0.process.borrow_mut().as_mut().map(work);
+        trace.lines().source = None;
+    }
+}
+
+impl PartialEq for Machine {
+    fn eq(&self, other: &Self) -> bool {
+        Rc::ptr_eq(&self.0, &other.0)
+    }
+}
+
+impl fmt::Debug for Machine {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.name())
+    }
+}
+
+/// The result of a task on a machine: `None` if it has panicked, or its process was killed. Dropping
+/// this does not stop the task.
+#[derive(Debug)]
+pub struct Task<T>(oneshot::Receiver<T>);
+
+impl<T> Future for Task<T> {
+    type Output = Option<T>;
+
+    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<T>> {
+        Pin::new(&mut self.0).poll(cx).map(Result::ok)
+    }
+}

@@ -1,0 +1,245 @@
+//! The scheduler: it runs the test, the machines and the network in one thread on virtual time.
+
+use std::cell::{Cell, RefCell};
+use std::future::poll_fn;
+use std::hash::Hasher as _;
+use std::net::IpAddr;
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
+use std::pin::pin;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::task::{Context, Poll, Waker};
+use std::time::Duration;
+
+use fastrand::Rng;
+use futures_util::future::{Either, select};
+use raft_env::sync::lock;
+
+use crate::fabric::{Fabric, Link};
+use crate::machine::{Machine, Shared};
+use crate::process::TICK;
+use crate::trace::Trace;
+
+/// How often the test looks at what it waits for, unless that is a time.
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
+
+/// A test that takes longer waits for something that will not happen.
+const TIME_MAX: Duration = Duration::from_secs(3600);
+
+/// How much of the trace a failed test prints.
+const LINES_SHOWN: usize = 200;
+
+/// Machines and the network between them. Clones are the same world.
+#[derive(Clone)]
+pub struct World(Rc<State>);
+
+struct State {
+    shared: Rc<Shared>,
+    seed: u64,
+    machines: RefCell<Vec<Machine>>,
+    /// When the test must be polled next.
+    test_due: Cell<Duration>,
+}
+
+impl World {
+    /// Whether a seed replays exactly. That needs `--cfg tokio_unstable` among the flags of the
+    /// compiler, because only then can the random choices of `select!` be seeded.
+    pub const IS_DETERMINISTIC: bool = cfg!(tokio_unstable);
+
+    /// Runs a test in a new world, on the current thread. The seed decides all that is random.
+    ///
+    /// The test itself runs outside of any runtime: it waits with [`World::sleep`] and for
+    /// [tasks](crate::Task), not with `tokio::time`.
+    ///
+    /// # Panics
+    /// If the test panics, or takes more than an hour of virtual time, or something on a machine
+    /// panics and the test does not [take that](Self::take_panics). The seed and the end of the
+    /// trace are printed.
+    pub fn run<T>(seed: u64, test: impl AsyncFnOnce(Self) -> T) -> T {
+        let (mut rng, trace) = (Rng::with_seed(seed), Trace::new());
+        let _subscribed = tracing::subscriber::set_default(trace.clone());
+        let shared = Shared {
+            now: Cell::default(),
+            fabric: RefCell::new(Fabric::new(rng.fork())),
+            rng: RefCell::new(rng),
+            directory: Arc::default(),
+            trace,
+        };
+        let (machines, test_due) = Default::default();
+        let world = Self(Rc::new(State { shared: shared.into(), seed, machines, test_due }));
+        // Caught, because the threads of the machines cannot be unwound during another panic.
+        let outcome = catch_unwind(AssertUnwindSafe(|| world.block_on(test(world.clone()))));
+        world.0.machines.take().iter().for_each(Machine::kill);
+        outcome.unwrap_or_else(|panic| {
+            world.report_failure();
+            resume_unwind(panic)
+        })
+    }
+
+    fn block_on<T>(&self, test: impl Future<Output = T>) -> T {
+        let mut test = pin!(test);
+        loop {
+            if self.0.test_due.get() <= self.now() {
+                self.0.test_due.set(self.now() + POLL_INTERVAL);
+                let mut context = Context::from_waker(Waker::noop());
+                if let Poll::Ready(value) = test.as_mut().poll(&mut context) {
+                    let panics = self.take_panics();
+                    assert!(panics.is_empty(), "a machine has panicked:\n{}", panics.concat());
+                    return value;
+                }
+                assert!(self.now() < TIME_MAX, "the test waits for ever");
+            }
+            self.step();
+        }
+    }
+
+    fn report_failure(&self) {
+        let trace = self.trace();
+        let hidden = trace.lines().count().saturating_sub(LINES_SHOWN);
+        trace.lines().skip(hidden).for_each(|line| eprintln!("{line}"));
+        eprintln!("the simulation with seed {} has failed at {:?}", self.0.seed, self.now());
+        if !Self::IS_DETERMINISTIC {
+            eprintln!("seeds replay only with RUSTFLAGS='--cfg tokio_unstable'");
+        }
+    }
+
+    /// Runs the tick that begins now, and goes on to the next one in which something happens.
+    fn step(&self) {
+        let Shared { now, fabric, trace, .. } = &*self.0.shared;
+        let machines = self.0.machines.borrow();
+        let arrived = || fabric.borrow_mut().arrived(now.get());
+        while let Some(packet) = arrived() {
+            machines.iter().filter(|it| it.ip() == packet.dst).for_each(Machine::wake);
+            fabric.borrow().deliver(packet);
+        }
+        let is_due = |machine: &&Machine| machine.due().is_some_and(|due| due <= now.get());
+        machines.iter().filter(is_due).for_each(Machine::step);
+        let end = now.get() + TICK;
+        let mut fabric = fabric.borrow_mut();
+        fabric.collect(end);
+        let next = machines.iter().filter_map(Machine::due).chain(fabric.next_arrival());
+        let next = next.fold(self.0.test_due.get(), Duration::min).max(end);
+        now.set(Duration::from_millis(next.as_nanos().div_ceil(TICK.as_nanos()) as u64));
+        trace.lines().now = now.get();
+    }
+
+    /// The virtual time since the beginning.
+    #[must_use]
+    pub fn now(&self) -> Duration {
+        self.0.shared.now.get()
+    }
+
+    /// A random number from the seed.
+    #[must_use]
+    pub fn random(&self) -> u64 {
+        self.0.shared.rng.borrow_mut().u64(..)
+    }
+
+    /// Lets this much time pass.
+    pub async fn sleep(&self, time: Duration) {
+        let until = self.now() + time;
+        poll_fn(|cx| {
+            if self.now() >= until {
+                return Poll::Ready(());
+            }
+            self.0.test_due.set(self.0.test_due.get().min(until));
+            cx.waker().wake_by_ref(); // For combinators that poll only what has woken them.
+            Poll::Pending
+        })
+        .await;
+    }
+
+    /// Lets time pass until the condition holds.
+    pub async fn until(&self, mut condition: impl FnMut() -> bool) {
+        while !condition() {
+            self.sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    /// The result of the future, or `None` if it takes longer than this.
+    pub async fn timeout<T>(&self, time: Duration, future: impl Future<Output = T>) -> Option<T> {
+        match select(pin!(future), pin!(self.sleep(time))).await {
+            Either::Left((value, _)) => Some(value),
+            Either::Right(_) => None,
+        }
+    }
+
+    /// Adds a machine that is turned off, with an address of its own, which DNS has for its name.
+    ///
+    /// # Panics
+    /// As [`Self::unused_address`].
+    #[must_use]
+    pub fn machine(&self, name: &str) -> Machine {
+        let ip = self.unused_address();
+        self.set_name(name, ip);
+        self.machine_at(name, ip)
+    }
+
+    /// Adds a machine that is turned off, with an address that another one may have too. DNS does
+    /// not change.
+    #[must_use]
+    pub fn machine_at(&self, name: &str, ip: IpAddr) -> Machine {
+        let machine = Machine::new(&self.0.shared, name, ip);
+        self.0.machines.borrow_mut().push(machine.clone());
+        machine
+    }
+
+    /// An address that no machine has had.
+    ///
+    /// # Panics
+    /// If the 24 addresses of a world are used up.
+    #[must_use]
+    pub fn unused_address(&self) -> IpAddr {
+        self.0.shared.fabric.borrow_mut().unused_address().expect("a world has only 24 addresses")
+    }
+
+    /// Sets the address that DNS has for a name.
+    pub fn set_name(&self, name: &str, ip: IpAddr) {
+        lock(&self.0.shared.directory).names.insert(name.to_owned(), ip);
+    }
+
+    /// Sets the path from one machine's address to another's, in that direction.
+    pub fn set_link(&self, from: &Machine, to: &Machine, link: Link) {
+        self.0.shared.fabric.borrow_mut().links.insert((from.ip(), to.ip()), link);
+    }
+
+    /// Cuts the path between two machines, in both directions.
+    pub fn cut(&self, a: &Machine, b: &Machine) {
+        self.set_link(a, b, Link::CUT);
+        self.set_link(b, a, Link::CUT);
+    }
+
+    /// Makes all links healthy.
+    pub fn heal(&self) {
+        self.0.shared.fabric.borrow_mut().links.clear();
+    }
+
+    /// What the machines and the test have logged with `tracing`, a line for each event.
+    #[must_use]
+    pub fn trace(&self) -> String {
+        self.0.shared.trace.lines().text.clone()
+    }
+
+    /// Adds debug messages to the trace from now on.
+    pub fn trace_verbosely(&self) {
+        self.0.shared.trace.lines().is_verbose = true;
+    }
+
+    /// A digest of the time, the ends and the size of every packet so far.
+    #[must_use]
+    pub fn traffic_digest(&self) -> u64 {
+        self.0.shared.fabric.borrow().digest.finish()
+    }
+
+    /// The messages of the panics on all machines since the last call.
+    #[must_use]
+    pub fn take_panics(&self) -> Vec<String> {
+        std::mem::take(&mut self.0.shared.trace.lines().panics)
+    }
+}
+
+impl std::fmt::Debug for World {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("World").field("seed", &self.0.seed).field("now", &self.now()).finish()
+    }
+}
