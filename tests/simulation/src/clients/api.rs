@@ -1,0 +1,242 @@
+//! The HTTP API: operations as requests, and responses as answers of the model.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::{Request, Response};
+use http_body_util::Full;
+use serde_json::{Value, json};
+
+use super::connection::{Connection, Failure};
+use super::model::{Action, Answer, BOUND, OPERATORS, Operation, Rules, Season};
+use super::{BoardId, History, Seen};
+
+/// The codes of refusals that depend on the replicated state.
+const REFUSALS: [&str; 9] = [
+    "board_exists",
+    "board_not_empty",
+    "condition_failed",
+    "player_exists",
+    "score_out_of_bounds",
+    "season_over",
+    "unknown_board",
+    "unknown_player",
+    "unknown_season",
+];
+
+/// An operation with everything that stays the same when it is sent again.
+#[derive(Clone)]
+pub(super) struct Call {
+    pub(super) board: BoardId,
+    pub(super) operation: Operation,
+    pub(super) key: Option<String>,
+    /// The bytes of metadata with each score, which make the log entry large.
+    pub(super) padding: usize,
+    pub(super) headers: Vec<(&'static str, String)>,
+}
+
+/// The result of one attempt.
+pub(super) enum Attempt {
+    /// `is_final`: the answer holds for every request with the same key.
+    Answered {
+        seen: Seen,
+        is_final: bool,
+    },
+    NotApplied {
+        may_retry: bool,
+    },
+    /// `key`: the one that a balancer has added.
+    Unknown {
+        key: Option<String>,
+    },
+}
+
+impl History {
+    pub(super) fn new_call(&self, board: BoardId, operation: Operation) -> Call {
+        let cluster = self.shared.borrow().cluster.clone();
+        let headers = cluster.map(|id| ("raft-cluster", id)).into_iter().collect();
+        let key = (!operation.is_read()).then(|| self.new_key());
+        Call { board, operation, key, padding: 0, headers }
+    }
+
+    /// Sends the call of the record `number` once. `timeout` is the `Request-Timeout`, and
+    /// `patience` the client's own.
+    pub(super) async fn attempt(
+        &self,
+        connection: &mut Connection,
+        (number, call): (usize, &Call),
+        timeout: Option<Duration>,
+        patience: Duration,
+    ) -> Attempt {
+        let request = request(call, &self.name(call.board), &self.prefix, connection, timeout);
+        let result = connection.send(request, patience).await;
+        let log = |text: &dyn std::fmt::Display| {
+            tracing::info!(target: "client", "#{number} {}: {text}", connection.endpoint);
+        };
+        let response = match result {
+            Ok(response) => response,
+            Err(Failure::NotSent) => {
+                log(&"no connection");
+                return Attempt::NotApplied { may_retry: true };
+            }
+            Err(Failure::NoAnswer) => {
+                log(&"no answer");
+                return Attempt::Unknown { key: None };
+            }
+        };
+        let body: Value = serde_json::from_slice(response.body()).unwrap_or_default();
+        let attempt = interpret(&call.operation.action, &response, &body).unwrap_or_else(|| {
+            self.violated(number, &format!("unexpected answer {} {body}", response.status()));
+            Attempt::Unknown { key: None }
+        });
+        match &attempt {
+            Attempt::Answered { seen, .. } => log(seen),
+            _ => log(&format_args!("{} {}", body["code"], body["outcome"])),
+        }
+        attempt
+    }
+}
+
+fn request(
+    call: &Call,
+    board: &str,
+    prefix: &str,
+    connection: &Connection,
+    timeout: Option<Duration>,
+) -> Request<Full<Bytes>> {
+    let (method, path, body) = route(call, board, prefix);
+    let Operation { action, if_match } = &call.operation;
+    let optional = [
+        ("idempotency-key", call.key.clone()),
+        ("if-match", if_match.as_ref().map(|(tag, _)| tag.clone())),
+        ("if-none-match", matches!(action, Action::Create(_)).then(|| "*".to_owned())),
+        ("request-timeout", timeout.map(|it| format!("{}ms", it.as_millis().clamp(1, 60_000)))),
+        ("content-type", (!body.is_null()).then(|| "application/json".to_owned())),
+    ];
+    let optional = optional.into_iter().filter_map(|(name, value)| Some((name, value?)));
+    let mut request = Request::builder().method(method).uri(path);
+    for (name, value) in optional.chain(call.headers.iter().cloned()) {
+        request = request.header(name, value);
+    }
+    let body = if body.is_null() { String::new() } else { body.to_string() };
+    request.header("host", &connection.endpoint).body(body.into()).expect("names need no escaping")
+}
+
+fn route(call: &Call, name: &str, prefix: &str) -> (&'static str, String, Value) {
+    let is_legacy = call.board == BoardId::Default;
+    let board = format!("/v1/boards/{name}");
+    let player = |number| format!("{}{name}-{number}", if is_legacy { prefix } else { "" });
+    let season = |season: Option<Season>| season.map(|number| format!("s-{number}"));
+    let query = |it| season(it).map(|name| format!("?season={name}")).unwrap_or_default();
+    let row = |it, number| format!("{board}/players/{}{}", player(number), query(it));
+    let score = |number, score: i64| {
+        let mut body = json!({ "player": player(number), "score": score });
+        if call.padding > 0 {
+            body["metadata"] = "x".repeat(call.padding).into();
+        }
+        body
+    };
+    let (scores, none) = (format!("{board}/scores"), Value::Null);
+    match call.operation.action {
+        Action::Vote(number, delta) => ("POST", "/add_vote".to_owned(), score(number, delta)),
+        Action::Submit(it, number, value) => {
+            let mut body = score(number, value);
+            if let Some(name) = season(it) {
+                body["season"] = name.into();
+            }
+            ("POST", scores, body)
+        }
+        Action::Batch(ref rows) => {
+            let rows: Vec<_> = rows.iter().map(|&(number, value)| score(number, value)).collect();
+            ("POST", scores, json!({ "scores": rows }))
+        }
+        Action::Create(rules) | Action::Put(rules) => {
+            let body = json!({
+                "operator": rules.operator,
+                "order": if rules.ascending { "asc" } else { "desc" },
+                "bounds": rules.bounded.then(|| json!({ "min": -BOUND, "max": BOUND })),
+                "metadata_bytes_max": 4096,
+            });
+            ("PUT", board, body)
+        }
+        Action::Delete => ("DELETE", board, none),
+        Action::StartSeason(it) => ("PATCH", board, json!({ "season": season(it) })),
+        Action::Correct(it, number, value) => ("PUT", row(it, number), json!({ "score": value })),
+        Action::Remove(it, number) => ("DELETE", row(it, number), none),
+        Action::RemoveEverywhere(it) => ("DELETE", format!("/v1/players/{}", player(it)), none),
+        Action::Rename(from, to) => {
+            ("PATCH", format!("/v1/players/{}", player(from)), json!({ "player": player(to) }))
+        }
+        Action::ReadTop(_) if is_legacy => ("GET", "/top_n_scores".to_owned(), none),
+        Action::ReadTop(it) => ("GET", format!("{board}/top{}", query(it)), none),
+        Action::ReadPlayer(_, number) if is_legacy => {
+            ("GET", format!("/player_rankings?player={}", player(number)), none)
+        }
+        Action::ReadPlayer(it, number) => ("GET", row(it, number), none),
+        Action::ReadRules => ("GET", board, none),
+        Action::ReadSeasons => ("GET", format!("{board}/seasons"), none),
+    }
+}
+
+/// `None` for a response that a correct request must never get.
+fn interpret(action: &Action, response: &Response<Bytes>, body: &Value) -> Option<Attempt> {
+    let header = |name| Some(response.headers().get(name)?.to_str().ok()?.to_owned());
+    let (status, may_retry) = (response.status(), body["retry"] != "never");
+    let (answer, is_final) = if status.is_success() {
+        (answer(action, body)?, true)
+    } else if body["outcome"] == "unknown" {
+        return Some(Attempt::Unknown { key: header("idempotency-key") });
+    } else if let Some(refusal) = refusal(body) {
+        (refusal, header("idempotency-recorded").is_some_and(|it| it == "true"))
+    } else {
+        let is_expected =
+            body["outcome"] == "not_applied" && (may_retry || status.is_server_error());
+        return is_expected.then_some(Attempt::NotApplied { may_retry });
+    };
+    let index = Some(header("raft-index")?.parse().ok()?);
+    Some(Attempt::Answered { seen: Seen { answer, index, tag: header("etag") }, is_final })
+}
+
+fn refusal(problem: &Value) -> Option<Answer> {
+    REFUSALS.into_iter().find(|code| problem["code"] == *code).map(Answer::Refused)
+}
+
+fn answer(action: &Action, body: &Value) -> Option<Answer> {
+    let size = |value: &Value| usize::try_from(value.as_u64()?).ok();
+    let number = |name: &Value| name.as_str()?.rsplit_once('-')?.1.parse::<u8>().ok();
+    let place = |row: &Value| {
+        let (previous, score) = (row["previous"].as_i64(), row["score"].as_i64()?);
+        Some(Answer::Place { previous, score, rank: size(&row["rank"])?, of: size(&row["of"])? })
+    };
+    Some(match action {
+        Action::Vote(..) => {
+            Answer::Voted { score: body["score"].as_i64()?, rank: size(&body["rank"])? }
+        }
+        Action::Submit(..) | Action::Correct(..) | Action::ReadPlayer(..) => place(body)?,
+        Action::Batch(_) => {
+            let rows = body["results"].as_array()?.iter();
+            let rows = rows.map(|row| place(row).or_else(|| refusal(&row["error"])));
+            Answer::Each(rows.collect::<Option<_>>()?)
+        }
+        Action::Create(_) | Action::Put(_) if body["created"] == true => Answer::Created,
+        Action::ReadTop(_) => {
+            let rows = body.get("rows").unwrap_or(body).as_array()?.iter().zip(1..);
+            let rows = rows.map(|(row, rank)| {
+                (row["rank"] == rank).then_some((number(&row["player"])?, row["score"].as_i64()?))
+            });
+            Answer::Top(rows.collect::<Option<_>>()?)
+        }
+        Action::ReadRules => {
+            let operator = OPERATORS.into_iter().find(|it| body["operator"] == *it)?;
+            let (ascending, bounded) = (body["order"] == "asc", body["bounds"]["max"] == BOUND);
+            let rules = Rules { operator, ascending, bounded };
+            Answer::Rules(rules, number(&body["season"]), size(&body["players"])?)
+        }
+        Action::ReadSeasons => {
+            let seasons = body["seasons"].as_array()?.iter();
+            let seasons = seasons.map(|it| Some((number(&it["season"])?, size(&it["players"])?)));
+            Answer::Seasons(seasons.collect::<Option<_>>()?)
+        }
+        _ => Answer::Done,
+    })
+}

@@ -1,0 +1,124 @@
+//! Requests of the simulation itself: probes of liveness, and reads of the whole state.
+
+use std::time::Duration;
+
+use http::Request;
+use serde_json::Value;
+use tokio::time::Instant;
+
+use super::api::{Attempt, Call};
+use super::connection::Connection;
+use super::model::{Action, Answer, Rules, SEASONS};
+use super::{BoardId, History, Outcome, Seen};
+
+const READ_TIMEOUT: Duration = Duration::from_secs(10);
+/// More than an Ethernet frame holds.
+const LARGE_PROBE_BYTES: usize = 3000;
+
+impl History {
+    /// Reads all boards linearizably, and records the answers. With `during`, the endpoint belongs
+    /// to a cluster that was restored from a backup, and the reads count as made between these
+    /// ticks.
+    ///
+    /// # Errors
+    /// If a read gets no answer. Only [`History::check`] judges the answers.
+    pub async fn read_all(&self, endpoint: &str, during: Option<(u64, u64)>) -> Result<(), String> {
+        let mut reads = vec![(BoardId::Probe, Action::ReadPlayer(None, 0))];
+        for &board in self.boards {
+            reads.extend([(board, Action::ReadRules), (board, Action::ReadTop(None))]);
+            if board != BoardId::Default {
+                reads.push((board, Action::ReadSeasons));
+                reads.extend((0..SEASONS).map(|season| (board, Action::ReadTop(Some(season)))));
+            }
+        }
+        let mut connection = Connection::to(endpoint);
+        for (board, action) in reads {
+            let mut call = self.new_call(board, action.into());
+            // The restored cluster has another id.
+            call.headers.retain(|_| during.is_none());
+            let number = self.call(board, &call.operation, true);
+            let attempt = self.attempt(&mut connection, (number, &call), None, READ_TIMEOUT).await;
+            let Attempt::Answered { seen, .. } = attempt else {
+                return Err(format!("{endpoint} did not answer the read #{number}"));
+            };
+            if let Some((from, to)) = during {
+                let record = &mut self.shared.borrow_mut().records[number];
+                record.call = from;
+                record.outcome = Outcome::Answered(to, Seen { index: None, tag: None, ..seen });
+            } else {
+                self.answered(number, seen);
+            }
+        }
+        Ok(())
+    }
+
+    /// The state of one node as a canonical text, by stale reads that are not recorded.
+    ///
+    /// # Errors
+    /// If a read fails.
+    pub async fn dump(&self, endpoint: &str) -> Result<String, String> {
+        let (mut connection, mut lines) = (Connection::to(endpoint), Vec::new());
+        let mut get = async |path: &str, list: &str| {
+            let request =
+                Request::get(path).header("host", endpoint).header("consistency", "stale");
+            let request = request.body("".into()).map_err(|error| error.to_string())?;
+            let response = connection.send(request, READ_TIMEOUT).await;
+            let response = response.map_err(|_| format!("{endpoint}{path}: no answer"))?;
+            let mut body: Value = serde_json::from_slice(response.body()).unwrap_or_default();
+            let Some(items) = body.get_mut(list).and_then(Value::as_array_mut) else {
+                return Err(format!("{endpoint}{path}: {} {}", response.status(), body["code"]));
+            };
+            lines.push(format!("{path} {:?}", response.headers().get("etag")));
+            for item in &mut *items {
+                // The entity tag covers the padding.
+                item.as_object_mut().map(|fields| fields.remove("metadata"));
+                lines.push(format!("  {item}"));
+            }
+            Ok(std::mem::take(items))
+        };
+        for board in get("/v1/boards", "boards").await? {
+            let board = format!("/v1/boards/{}", board["board"].as_str().unwrap_or_default());
+            let seasons = get(&format!("{board}/seasons"), "seasons").await?;
+            for season in seasons.iter().filter_map(|it| it["season"].as_str()).chain(["all"]) {
+                get(&format!("{board}/top?n=1000&season={season}"), "rows").await?;
+            }
+        }
+        Ok(lines.join("\n"))
+    }
+
+    /// Whether one attempt at a write is acknowledged in time. The first probes also create their
+    /// board.
+    pub async fn probe(&self, endpoint: &str, timeout: Duration) -> bool {
+        self.probe_with(endpoint, timeout, 0).await
+    }
+
+    /// The same with a log entry that does not fit into one packet.
+    pub async fn probe_large(&self, endpoint: &str, timeout: Duration) -> bool {
+        self.probe_with(endpoint, timeout, LARGE_PROBE_BYTES).await
+    }
+
+    async fn probe_with(&self, endpoint: &str, timeout: Duration, padding: usize) -> bool {
+        let (mut connection, start) = (Connection::to(endpoint), Instant::now());
+        let mut write = async |action: Action| {
+            let call = Call { padding, ..self.new_call(BoardId::Probe, action.into()) };
+            let number = self.call(call.board, &call.operation, true);
+            let left = timeout.saturating_sub(start.elapsed());
+            match self.attempt(&mut connection, (number, &call), Some(left), left).await {
+                Attempt::Answered { seen, .. } => {
+                    let is_acknowledged = !matches!(seen.answer, Answer::Refused(_));
+                    self.answered(number, seen);
+                    return is_acknowledged;
+                }
+                Attempt::NotApplied { .. } => self.not_applied(number),
+                Attempt::Unknown { .. } => {}
+            }
+            false
+        };
+        let has_board = self.shared.borrow().has_probe_board;
+        if !has_board && !write(Action::Put(Rules::SUM)).await {
+            return false;
+        }
+        self.shared.borrow_mut().has_probe_board = true;
+        write(Action::Submit(None, 0, 1)).await
+    }
+}

@@ -1,0 +1,256 @@
+//! A sequential client: its choice of operations, endpoints and timeouts, and its retries.
+
+use std::cell::Cell;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::time::Duration;
+
+use fastrand::Rng;
+use tokio::time::sleep;
+
+use super::api::{Attempt, Call};
+use super::connection::Connection;
+use super::model::{Action, Answer, OPERATORS, Operation, Ranking, Rules, SEASONS};
+use super::{BoardId, History, Outcome, Record, Seen};
+
+const PLAYERS: u8 = 5;
+/// The highest weight of each arm of [`actions`].
+const WEIGHTS: [usize; 16] = [12, 12, 5, 2, 1, 1, 2, 1, 3, 3, 2, 1, 3, 12, 5, 3];
+/// A board with this many writes of unknown outcome gets none without a key: each slows the search.
+const UNKNOWN_MAX: usize = 3;
+/// A write is abandoned after this many attempts that a retry is unlikely to improve on.
+const FUTILE_ATTEMPTS_MAX: u32 = 4;
+/// The number of answered writes that a client keeps to send them again.
+const REPLAYS_MAX: usize = 16;
+
+/// Runs one client until `stop` is set. It sends each attempt to one of the `endpoints`, and waits
+/// for `pause` on average between operations. If the future is dropped, or a few more attempts after
+/// `stop` fail, the outcome of the last operation stays unknown.
+pub async fn run_client(
+    history: History,
+    seed: u64,
+    endpoints: Rc<dyn Fn() -> Vec<String>>,
+    pause: Duration,
+    stop: Rc<Cell<bool>>,
+) {
+    let mut rng = Rng::with_seed(seed);
+    // Swarm testing: each client leaves out some kinds of operations, but never votes and scores.
+    let mut kinds = vec![0, 1];
+    for (kind, weight) in WEIGHTS.into_iter().enumerate() {
+        let weight = if rng.u8(..3) == 0 { 0 } else { rng.usize(1..=weight) };
+        kinds.extend(std::iter::repeat_n(kind, weight));
+    }
+    let (connection, tags, replays) = (Connection::to(""), BTreeMap::new(), Vec::new());
+    let mut client = Client { history, rng, endpoints, stop, connection, index: 0, tags, replays };
+    while !client.stop.get() {
+        let kind = kinds[client.rng.usize(..kinds.len())];
+        client.run(kind).await;
+        sleep(pause.mul_f64(2.0 * client.rng.f64())).await;
+    }
+}
+
+/// A few operations of one kind. Those for the board `default` use the legacy routes.
+pub(super) fn actions(rng: &mut Rng, kind: usize, is_legacy: bool) -> Vec<Action> {
+    let row = |rng: &mut Rng| (rng.u8(..PLAYERS), rng.i64(-9..=20));
+    let batch =
+        |rng: &mut Rng, sizes| Action::Batch((0..rng.usize(sizes)).map(|_| row(rng)).collect());
+    let (player, score) = row(rng);
+    let season = (rng.u8(..4) == 0 && !is_legacy).then(|| rng.u8(..SEASONS));
+    // Sums show every lost or doubled write.
+    let operator = OPERATORS[if rng.bool() { 0 } else { rng.usize(..OPERATORS.len()) }];
+    let rules = Rules { operator, ascending: rng.bool(), bounded: rng.u8(..4) == 0 };
+    vec![match kind {
+        0..13 if is_legacy => Action::Vote(player, score),
+        0 | 1 => Action::Submit(season, player, score),
+        2 => batch(rng, 1..6),
+        3 => batch(rng, 14..80),
+        4 => return vec![Action::Delete, Action::Create(rules), batch(rng, 2..6)],
+        5 => Action::Delete,
+        6 => Action::Put(rules),
+        7 => Action::Create(rules),
+        8 => Action::StartSeason(rng.u8(..=SEASONS).checked_sub(1)),
+        9 => Action::Correct(season, player, score * 4),
+        10 => Action::Remove(season, player),
+        11 => Action::RemoveEverywhere(player),
+        12 => Action::Rename(player, rng.u8(..PLAYERS)),
+        13 => Action::ReadTop(season),
+        14 => Action::ReadPlayer(season, player),
+        _ if rng.bool() => Action::ReadRules,
+        _ => Action::ReadSeasons,
+    }]
+}
+
+struct Client {
+    history: History,
+    rng: Rng,
+    endpoints: Rc<dyn Fn() -> Vec<String>>,
+    stop: Rc<Cell<bool>>,
+    connection: Connection,
+    /// The highest index that this client has seen.
+    index: u64,
+    tags: BTreeMap<BoardId, (String, Ranking)>,
+    replays: Vec<(usize, Call, Seen)>,
+}
+
+impl Client {
+    async fn run(&mut self, kind: usize) {
+        if self.rng.u8(..16) == 0 && !self.replays.is_empty() {
+            return self.replay().await;
+        }
+        let board = self.history.boards[self.rng.usize(..self.history.boards.len())];
+        for action in actions(&mut self.rng, kind, board == BoardId::Default) {
+            if self.stop.get() {
+                return;
+            }
+            let mut operation = Operation::from(action);
+            if operation.is_read() {
+                return self.read(board, operation).await;
+            }
+            // Changes on all boards have another tag, and votes have none.
+            use Action::{Create, RemoveEverywhere, Rename, Vote};
+            if !matches!(operation.action, Create(_) | RemoveEverywhere(_) | Rename(..) | Vote(..))
+                && self.rng.u8(..8) == 0
+            {
+                if self.rng.bool() {
+                    self.read(board, Action::ReadTop(None).into()).await;
+                }
+                operation.if_match = self.tags.get(&board).cloned();
+            }
+            if self.write(board, operation).await == Some(Answer::Refused("unknown_board")) {
+                let create = actions(&mut self.rng, 7, false).remove(0);
+                self.write(board, create.into()).await;
+            }
+        }
+    }
+
+    async fn read(&mut self, board: BoardId, operation: Operation) {
+        let levels = ["linearizable", "linearizable", "leader", "session", "stale"];
+        let level = levels[self.rng.usize(..levels.len())];
+        let mut call = self.history.new_call(board, operation);
+        call.headers.push(("consistency", level.to_owned()));
+        let mut least = 0;
+        if level == "session" || self.rng.u8(..4) == 0 {
+            least = if self.rng.bool() { self.index } else { self.history.shared.borrow().highest };
+            let suffix = if self.rng.u8(..4) == 0 { ";seen" } else { "" };
+            call.headers.push(("raft-min-index", format!("{least}{suffix}")));
+        }
+        let number = self.history.call(board, &call.operation, level == "linearizable");
+        let Attempt::Answered { seen, .. } = self.attempt(number, &call).await else {
+            return self.back_off().await;
+        };
+        if let (Action::ReadTop(None), Answer::Top(ranking), Some(tag)) =
+            (&call.operation.action, &seen.answer, &seen.tag)
+        {
+            self.tags.insert(board, (tag.clone(), ranking.clone()));
+        }
+        let is_too_old = seen.index < Some(least);
+        self.history.answered(number, seen);
+        if is_too_old {
+            self.history
+                .violated(number, &format!("a {level} read ignored Raft-Min-Index {least}"));
+        }
+    }
+
+    /// Sends a write until its outcome is certain. After an attempt with an unknown outcome, only a
+    /// success or a recorded refusal settles it (`docs/errors.md`).
+    async fn write(&mut self, board: BoardId, operation: Operation) -> Option<Answer> {
+        let mut call = self.history.new_call(board, operation);
+        if matches!(&call.operation.action, Action::Batch(scores) if scores.len() > 10) {
+            call.padding = 200;
+            self.history.count("large_batch");
+        }
+        if self.rng.u8(..8) == 0 && self.unknown_writes(board) < UNKNOWN_MAX {
+            call.key = None;
+            self.history.count("without_key");
+        }
+        let mut number = self.history.call(board, &call.operation, true);
+        let (mut is_in_doubt, mut futile) = (false, 0);
+        while futile < FUTILE_ATTEMPTS_MAX {
+            match self.attempt(number, &call).await {
+                Attempt::Answered { seen, is_final } if is_final || !is_in_doubt => {
+                    self.history.answered(number, seen.clone());
+                    if is_final && call.key.is_some() {
+                        self.keep_for_replay(number, call, seen.clone());
+                    }
+                    return Some(seen.answer);
+                }
+                Attempt::NotApplied { may_retry } if !is_in_doubt => {
+                    self.history.not_applied(number);
+                    self.back_off().await;
+                    // Only a write that is not sent again shows whether `not_applied` is final.
+                    if !may_retry || self.stop.get() || self.rng.bool() {
+                        return None;
+                    }
+                    number = self.history.call(board, &call.operation, true);
+                    continue;
+                }
+                Attempt::Unknown { key } => {
+                    is_in_doubt = true;
+                    call.key = call.key.or(key);
+                }
+                Attempt::NotApplied { may_retry: true } => {}
+                Attempt::NotApplied { .. } | Attempt::Answered { .. } => futile += 1,
+            }
+            self.back_off().await;
+            call.key.as_ref()?;
+            futile += u32::from(self.stop.get());
+            self.history.count("retry_in_doubt");
+        }
+        None
+    }
+
+    fn unknown_writes(&self, board: BoardId) -> usize {
+        let is_open = |it: &&Record| matches!(it.outcome, Outcome::Unknown) && it.board == board;
+        let shared = self.history.shared.borrow();
+        shared.records.iter().filter(is_open).filter(|it| !it.operation.is_read()).count()
+    }
+
+    /// Replaces a random one, so that some keys outlive snapshots and restarts.
+    fn keep_for_replay(&mut self, number: usize, call: Call, seen: Seen) {
+        if self.replays.len() == REPLAYS_MAX {
+            self.replays.swap_remove(self.rng.usize(..REPLAYS_MAX));
+        }
+        self.replays.push((number, call, seen));
+    }
+
+    /// Sends an answered write again. It is not recorded, so any effect of it is a violation.
+    async fn replay(&mut self) {
+        let (number, call, first) = self.replays[self.rng.usize(..self.replays.len())].clone();
+        tracing::info!(target: "client", "#{number} again");
+        if let Attempt::Answered { seen, .. } = self.attempt(number, &call).await {
+            self.history.count("replayed");
+            if seen != first {
+                self.history.violated(number, &format!("the same key then got {seen}"));
+            }
+        }
+    }
+
+    async fn attempt(&mut self, number: usize, call: &Call) -> Attempt {
+        let endpoints = (self.endpoints)();
+        if !endpoints.contains(&self.connection.endpoint) || self.rng.u8(..16) == 0 {
+            let Some(endpoint) = self.rng.choice(&endpoints) else {
+                return Attempt::NotApplied { may_retry: true };
+            };
+            self.connection = Connection::to(endpoint);
+        }
+        let timeouts = [None, Some(5), Some(100), Some(500), Some(1000), Some(1000), Some(3000)];
+        let timeout = timeouts[self.rng.usize(..timeouts.len())].map(Duration::from_millis);
+        // An impatient client leaves its request behind, to race with the retry.
+        let patience = match self.rng.u8(..8) {
+            0 => Duration::from_millis(self.rng.u64(1..300)),
+            _ => timeout.unwrap_or(Duration::from_secs(10)) + Duration::from_secs(1),
+        };
+        let sent = self.history.attempt(&mut self.connection, (number, call), timeout, patience);
+        let attempt = sent.await;
+        match &attempt {
+            Attempt::Answered { seen, .. } => self.index = self.index.max(seen.index.unwrap_or(0)),
+            _ if self.rng.u8(..4) > 0 => self.connection = Connection::to(""),
+            _ => {}
+        }
+        attempt
+    }
+
+    async fn back_off(&mut self) {
+        sleep(Duration::from_millis(self.rng.u64(1..200))).await;
+    }
+}

@@ -1,0 +1,3 @@
+//! A deterministic simulation of the whole leaderboard service.
+
+pub mod clients;
