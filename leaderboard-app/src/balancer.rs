@@ -59,7 +59,7 @@ mod trunk_slot;
 use std::future::Future;
 use std::net::SocketAddr;
 
-use tokio::net::TcpListener;
+use raft_env::net::Listener;
 use tracing::info;
 
 use crate::edge::protection::{Authorities, Guard, HOW_TO_NAME_ONE, ProtectionError};
@@ -141,7 +141,7 @@ pub struct Balancer {
     guard: Guard,
     /// The authorities that sign the nodes' certificates, if nodes speak TLS.
     authorities: Option<Authorities>,
-    listener: TcpListener,
+    listener: Listener,
     address: SocketAddr,
 }
 
@@ -162,8 +162,8 @@ impl Balancer {
         }
         let authorities = authorities(&config)?;
         let listen_failed = |source| BalancerError::Listen { address: config.listen, source };
-        let listener = TcpListener::bind(config.listen).await.map_err(listen_failed)?;
-        let address = listener.local_addr().map_err(listen_failed)?;
+        let listener = Listener::bind(config.listen).await.map_err(listen_failed)?;
+        let address = listener.local_addr();
         if config.nodes.iter().any(|node| node.is(address)) {
             return Err(BalancerError::ListensOnNode(address));
         }

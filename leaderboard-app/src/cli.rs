@@ -15,7 +15,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand, ValueEnum};
-use futures_util::future::LocalBoxFuture;
+use futures_util::future::{BoxFuture, LocalBoxFuture};
 use raft_grpc::{Fatal, StartError};
 use tracing_subscriber::EnvFilter;
 
@@ -34,6 +34,7 @@ use crate::exit::{BAD_USAGE, DISK_FAILURE, FAILED, Failure, REFUSED_FOR_SAFETY};
 use crate::node::{self, NodeError, NodeOptions};
 
 mod config_file;
+mod embedded;
 mod generated;
 mod log_lines;
 mod lone_node;
@@ -43,6 +44,8 @@ mod shutdown;
 mod tests;
 mod variables;
 
+#[doc(hidden)]
+pub use embedded::{Embedded, run_embedded};
 use generated::{CompletionsArgs, ManArgs};
 use log_lines::LogLines;
 
@@ -243,7 +246,7 @@ fn run(args: &[OsString], launcher: Option<PathBuf>) -> ExitCode {
         Ok(runtime) => runtime,
         Err(error) => return failed(FAILED, &format!("cannot start the runtime: {error}"), &cli),
     };
-    let ended = runtime.block_on(obey(&cli));
+    let ended = runtime.block_on(async { obey(&cli, shutdown(&cli)?).await });
     // A thread that reads a long log or hangs on a disk must not keep the process from ending.
     runtime.shutdown_timeout(Duration::from_secs(1));
     match ended {
@@ -292,7 +295,10 @@ fn run_alone(cli: &Cli) -> Option<ExitCode> {
 
 /// Reads flags, environment and configuration file.
 fn parse(args: &[OsString]) -> Result<Cli, clap::Error> {
-    let mut command = variables::as_people_set_them(Cli::command());
+    parse_with(variables::as_people_set_them(Cli::command()), args)
+}
+
+fn parse_with(mut command: clap::Command, args: &[OsString]) -> Result<Cli, clap::Error> {
     let mut warnings = Vec::new();
     if let Some(path) = config_file::path_in(&command, args) {
         (command, warnings) = config_file::with_defaults_of(command, &path, args)?;
@@ -302,7 +308,10 @@ fn parse(args: &[OsString]) -> Result<Cli, clap::Error> {
 }
 
 /// The future of the command. Boxed, because one function with all of them takes long to compile.
-fn obey(cli: &Cli) -> LocalBoxFuture<'_, Result<(), Failure>> {
+fn obey<'a>(
+    cli: &'a Cli,
+    shutdown: BoxFuture<'static, ()>,
+) -> LocalBoxFuture<'a, Result<(), Failure>> {
     match &cli.command {
         Command::Cluster(args) => Box::pin(cluster::run(args)),
         // These commands may be interrupted at any time.
@@ -321,10 +330,10 @@ fn obey(cli: &Cli) -> LocalBoxFuture<'_, Result<(), Failure>> {
         Command::Watch(args) => Box::pin(commands::watch(args)),
         Command::Bench(args) => Box::pin(commands::bench(args)),
         Command::Node(args) => {
-            Box::pin(async { Ok(node::run_with(NodeOptions::clone(args), shutdown(cli)?).await?) })
+            Box::pin(async { Ok(node::run_with(NodeOptions::clone(args), shutdown).await?) })
         }
         Command::Balancer(args) => {
-            Box::pin(async { Ok(balancer::run(args.clone(), shutdown(cli)?).await?) })
+            Box::pin(async { Ok(balancer::run(args.clone(), shutdown).await?) })
         }
         // `run_alone` has run these.
         Command::Log(_)
@@ -335,12 +344,16 @@ fn obey(cli: &Cli) -> LocalBoxFuture<'_, Result<(), Failure>> {
     }
 }
 
-/// Resolves when a node or balancer should stop.
-fn shutdown(cli: &Cli) -> Result<impl Future<Output = ()> + Send + use<>, Failure> {
-    shutdown::requested(cli.common.exit_with_stdin).map_err(|error| Failure {
+/// Resolves when a node or balancer should stop. Other commands keep the default signal handlers.
+fn shutdown(cli: &Cli) -> Result<BoxFuture<'static, ()>, Failure> {
+    if !matches!(cli.command, Command::Node(_) | Command::Balancer(_)) {
+        return Ok(Box::pin(std::future::pending()));
+    }
+    let requested = shutdown::requested(cli.common.exit_with_stdin).map_err(|error| Failure {
         exit_code: FAILED,
         message: format!("cannot listen for signals: {error}"),
-    })
+    })?;
+    Ok(Box::pin(requested))
 }
 
 impl From<NodeError> for Failure {

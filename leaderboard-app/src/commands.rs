@@ -21,6 +21,7 @@ mod bench;
 mod boards;
 pub mod certs;
 mod client;
+pub(crate) mod console;
 mod download;
 mod export;
 mod import;
@@ -298,8 +299,7 @@ pub(crate) async fn snapshot(args: &SnapshotArgs) -> Result<(), Failure> {
 /// Writes a line of output. If the reader has closed the output, the command ends successfully;
 /// after any other write error it fails.
 fn say(line: &str) {
-    use std::io::Write as _;
-    match writeln!(std::io::stdout(), "{line}") {
+    match console::write(std::io::stdout(), format!("{line}\n").as_bytes()) {
         Ok(()) => {}
         Err(error) if error.kind() == std::io::ErrorKind::BrokenPipe => std::process::exit(0),
         Err(error) => {
@@ -311,8 +311,7 @@ fn say(line: &str) {
 
 /// Writes a line about the progress to standard error.
 fn progress(line: &str) {
-    use std::io::Write as _;
-    let _ = writeln!(std::io::stderr(), "{line}");
+    let _ = console::write(std::io::stderr(), format!("{line}\n").as_bytes());
 }
 
 /// Parses the address of a node, without a scheme.

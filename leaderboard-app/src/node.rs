@@ -8,8 +8,8 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use leaderboard_app_state::leaderboard::Leaderboard;
+use raft_env::net::Listener;
 use raft_grpc::{Fatal, NodeConfig, NodeId, NodeTask, RaftHandle, RoleKind, StartError};
-use tokio::net::TcpListener;
 use tokio::sync::{Semaphore, oneshot, watch};
 use tokio::task::JoinHandle;
 
@@ -144,7 +144,7 @@ fn begin_duties(api: &Arc<Api>, data_dir: PathBuf, addresses: joining::Addresses
 
 /// Serves HTTP until a value arrives at `stop`.
 async fn serve(
-    listener: TcpListener,
+    listener: Listener,
     limits: Limits,
     service: Arc<Service>,
     drain: watch::Sender<bool>,
@@ -180,8 +180,8 @@ impl Node {
         recorder::collect();
         // The HTTP port first: if it is taken, the log is not opened at all.
         let listen_error = |source| NodeError::Listen { address: http.to_string(), source };
-        let listener = TcpListener::bind(http).await.map_err(listen_error)?;
-        let address = listener.local_addr().map_err(listen_error)?;
+        let listener = Listener::bind(http).await.map_err(listen_error)?;
+        let address = listener.local_addr();
         let guard = Arc::new(Guard::open(&settings.protection, address)?);
         let node = raft.id;
         let given = settings.advertise_http.or_else(|| http_peers.remove(&node));
@@ -311,7 +311,11 @@ async fn hand_over(raft: &RaftHandle<Leaderboard>) {
 /// # Errors
 /// As [`Node::start`] and [`Node::run_until`], and if the options contradict each other.
 pub async fn run(args: NodeArgs, shutdown: impl Future<Output = ()>) -> Result<(), NodeError> {
-    run_with(NodeOptions { args, memory_max: None }, shutdown).await
+    run_with(
+        NodeOptions { args, memory_max: None, segment_bytes: None, snapshot_after_bytes_max: None },
+        shutdown,
+    )
+    .await
 }
 
 /// The same as [`run`], with all options.

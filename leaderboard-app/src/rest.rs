@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, OnceLock};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use ::metrics::Counter;
 use http::header::{ALLOW, AUTHORIZATION, CACHE_CONTROL, CONTENT_TYPE, X_CONTENT_TYPE_OPTIONS};
@@ -17,6 +17,7 @@ use leaderboard_app_state::leaderboard::Leaderboard;
 use raft_grpc::{LogPosition, NodeId, RaftHandle};
 use serde::Serialize;
 use tokio::sync::{Semaphore, watch};
+use tokio::time::Instant;
 use tracing::{Instrument as _, debug, debug_span};
 
 use crate::edge::body::{Body, Request, Response};

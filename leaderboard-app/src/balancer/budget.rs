@@ -9,9 +9,10 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use serde::Serialize;
+use tokio::time::Instant;
 
 /// The sliding window in which requests and retries count. It moves in steps of a second.
 pub(super) const WINDOW: Duration = Duration::from_secs(STEPS as u64);

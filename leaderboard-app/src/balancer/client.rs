@@ -10,13 +10,13 @@ use http::uri::PathAndQuery;
 use http::{HeaderValue, Request, Response};
 use http_body_util::Full;
 use hyper::body::Incoming;
-use hyper_util::client::legacy::{self, Client};
-use hyper_util::rt::{TokioExecutor, TokioTimer};
+use hyper_util::client::legacy;
 use raft_grpc::Resolver;
 
 use crate::edge::address::NodeAddress;
 use crate::edge::connector::Connector;
 use crate::edge::headers::RAFT_CLUSTER;
+use crate::edge::pool::Pool;
 
 /// Idle connections kept per node.
 const IDLE_CONNECTIONS_MAX: usize = 64;
@@ -28,20 +28,19 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Sends requests to nodes; a clone shares the connections.
 #[derive(Clone, Debug)]
 pub(super) struct NodeClient {
-    http: Client<Connector, Full<Bytes>>,
+    http: Pool,
     resolver: Resolver,
 }
 
 impl NodeClient {
     pub(super) fn new(connector: Connector) -> Self {
         let resolver = connector.resolver().clone();
-        let http = Client::builder(TokioExecutor::new())
-            .pool_timer(TokioTimer::new())
-            .pool_idle_timeout(IDLE_TIMEOUT)
-            .pool_max_idle_per_host(IDLE_CONNECTIONS_MAX)
-            // Repeats only requests of which no byte was sent, on a connection found closed.
-            .retry_canceled_requests(true)
-            .build(connector);
+        let http = Pool::new(connector, |pool| {
+            pool.pool_idle_timeout(IDLE_TIMEOUT)
+                .pool_max_idle_per_host(IDLE_CONNECTIONS_MAX)
+                // Repeats only requests of which no byte was sent, on a connection found closed.
+                .retry_canceled_requests(true)
+        });
         Self { http, resolver }
     }
 

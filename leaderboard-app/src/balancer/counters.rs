@@ -1,7 +1,8 @@
 //! Counters of the balancer.
 
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::time::Instant;
+
+use tokio::time::Instant;
 
 /// The balancer's counters, beside those of its nodes.
 #[derive(Debug)]

@@ -10,9 +10,10 @@
 //! The first failed request takes a node out, and the next answered probe brings it back. If
 //! requests fail soon after that, the probes are wrong, and the node has to rest, longer each time.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use serde::Serialize;
+use tokio::time::Instant;
 
 use super::rotation::WHOLE;
 

@@ -29,12 +29,13 @@
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use http::header::AUTHORIZATION;
 use http::{HeaderValue, Request, Response, StatusCode};
 use http_body_util::Full;
+use tokio::time::Instant;
 use tokio::time::error::Elapsed;
 use tokio::time::{sleep, timeout};
 use tracing::debug;

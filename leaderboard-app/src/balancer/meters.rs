@@ -2,10 +2,11 @@
 
 use std::sync::Once;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use metrics::{counter, describe_counter, describe_gauge, gauge};
+use tokio::time::Instant;
 
 use super::counters::Counters;
 use super::forward::Forwarder;

@@ -1,7 +1,6 @@
 //! Requests of clients as the balancer forwards them: checked, buffered, with rewritten headers.
 
 use std::fmt::Display;
-use std::hash::{BuildHasher as _, RandomState};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
@@ -24,6 +23,7 @@ use crate::edge::duration::parse_request_timeout;
 use crate::edge::headers::{
     CONSISTENCY, IDEMPOTENCY_KEY, RAFT_CLUSTER, REQUEST_TIMEOUT, UNKNOWN_CLUSTER,
 };
+use crate::edge::keyed_hash::KeyedHash;
 use crate::routes::{self, Kind};
 
 const ALLOWED_METHODS: &str = "GET, HEAD, POST, PUT, PATCH, DELETE, OPTIONS";
@@ -285,7 +285,7 @@ pub(super) fn remove_hop_by_hop(headers: &mut HeaderMap) {
 /// bits from the system for each key would cost more than the rest of the work.
 #[derive(Debug, Default)]
 pub(super) struct Keys {
-    secrets: [RandomState; 2],
+    secrets: [KeyedHash; 2],
     given: AtomicU64,
 }
 

@@ -8,8 +8,8 @@ use std::sync::atomic::Ordering;
 use http::header::{AUTHORIZATION, CONTENT_TYPE};
 use http::{HeaderValue, Request, Response};
 use hyper::body::Incoming;
+use raft_env::net::Listener;
 use raft_grpc::Resolver;
-use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tracing::{Instrument as _, debug_span};
@@ -56,7 +56,7 @@ pub(super) async fn serve(
     config: BalancerConfig,
     guard: Guard,
     authorities: Option<Authorities>,
-    (listener, address): (TcpListener, SocketAddr),
+    (listener, address): (Listener, SocketAddr),
     shutdown: impl Future<Output = ()> + Send,
 ) {
     // Dropping the set at the end stops its tasks.

@@ -1,9 +1,10 @@
 //! The trunk to a node, opened when it is first needed and again when it broke.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use http::HeaderValue;
+use tokio::time::Instant;
 use tokio::time::timeout;
 use tracing::debug;
 

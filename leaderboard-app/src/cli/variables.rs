@@ -19,6 +19,11 @@ pub(super) fn as_people_set_them(command: Command) -> Command {
     command.mut_args(arg).mut_subcommands(as_people_set_them)
 }
 
+/// The same command, but no variable sets an option.
+pub(super) fn ignored(command: Command) -> Command {
+    command.mut_args(|arg| arg.env(Resettable::<OsStr>::Reset)).mut_subcommands(ignored)
+}
+
 /// A line for each option that a variable has set and this error message is about. A user who has not typed the option
 /// would look for it in vain.
 pub(super) fn behind(message: &str, args: &[OsString]) -> String {

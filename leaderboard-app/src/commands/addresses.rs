@@ -1,12 +1,13 @@
 //! Requests to one address after another, and the policies for when to ask the next one.
 
 use std::cell::Cell;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use http::{Method, StatusCode};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
+use tokio::time::Instant;
 
 use super::client::{Client, parsed};
 use super::request_error::RequestError;

@@ -1,7 +1,7 @@
 //! `leaderboard backup`: saves the state of a cluster to a file, and starts a new cluster from it.
 
 use std::fs::File;
-use std::io::{self, BufRead as _, BufReader, BufWriter, IsTerminal as _, Read};
+use std::io::{self, BufRead as _, BufReader, BufWriter, Read};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 
@@ -16,7 +16,7 @@ use raft_grpc::{
 use super::client::Client;
 use super::download::{NewFile, PRIVATE, create, download, failure, pour};
 use super::request_error::RequestError;
-use super::{EndpointArgs, progress as tell, say};
+use super::{EndpointArgs, console, progress as tell, say};
 use crate::commands::progress;
 use crate::exit::{BAD_USAGE, DISK_FAILURE, FAILED, Failure, REFUSED_FOR_SAFETY};
 use crate::node;
@@ -124,7 +124,7 @@ pub(crate) async fn backup(args: &BackupArgs) -> Result<(), Failure> {
         }
         BackupCommand::Save { file, stale, data_dir: None, endpoints } => {
             let client = endpoints.client()?;
-            if file == Path::new("-") && io::stdout().is_terminal() {
+            if file == Path::new("-") && console::is_terminal(&io::stdout()) {
                 let message = "a terminal can't show a backup: redirect the output".to_owned();
                 return Err(Failure { exit_code: BAD_USAGE, message });
             }

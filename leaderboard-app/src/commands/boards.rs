@@ -1,6 +1,6 @@
 //! `leaderboard boards`: lists, creates, changes and deletes boards.
 
-use std::io::{self, IsTerminal as _};
+use std::io;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
@@ -12,7 +12,7 @@ use super::client::Client;
 use super::scores::{encoded, name, new_key, read};
 use super::table::{or_dash, table, time};
 use super::view::printable;
-use super::{EndpointArgs, Output, progress as tell, say};
+use super::{EndpointArgs, Output, console, progress as tell, say};
 use crate::edge::duration::in_words;
 use crate::exit::{BAD_USAGE, FAILED, Failure};
 
@@ -170,7 +170,7 @@ pub(crate) async fn boards(args: &BoardsArgs) -> Result<(), Failure> {
             say(&format!("{board} is {}", if is_there { "changed" } else { "there" }));
         }
         BoardsCommand::Delete { board, yes } => {
-            if !yes && io::stdin().is_terminal() && !confirms(board) {
+            if !yes && console::is_terminal(&io::stdin()) && !confirms(board) {
                 let message = format!("{} stays as it is", printable(board));
                 return Err(Failure { exit_code: FAILED, message });
             }

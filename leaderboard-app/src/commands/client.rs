@@ -13,7 +13,6 @@ use http::{HeaderValue, Method, Request, Response, StatusCode, Uri};
 use http_body_util::{BodyExt as _, Full, Limited};
 use hyper::body::Incoming;
 use hyper_util::client::legacy;
-use hyper_util::rt::TokioExecutor;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tokio::time::timeout;
@@ -22,6 +21,7 @@ use super::request_error::RequestError;
 use super::view::{ClusterView, Refusal};
 use crate::edge::address::{NodeAddress, NodeAddressError};
 use crate::edge::connector::Connector;
+use crate::edge::pool::Pool;
 use crate::edge::protection::{Authorities, bearer};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -35,7 +35,7 @@ const ANSWER_BYTES_MAX: usize = 4 << 20;
 /// An HTTP client, with the addresses that it tries in turn.
 #[derive(Clone, Debug)]
 pub(super) struct Client {
-    http: legacy::Client<Connector, Full<Bytes>>,
+    http: Pool,
     connector: Connector,
     pub(super) endpoints: Vec<NodeAddress>,
     pub(super) timeout: Duration,
@@ -215,9 +215,8 @@ pub(super) async fn next_frame(
     }
 }
 
-fn connections(connector: &Connector, kept: usize) -> legacy::Client<Connector, Full<Bytes>> {
-    let mut builder = legacy::Client::builder(TokioExecutor::new());
-    builder.pool_max_idle_per_host(kept).build(connector.clone())
+fn connections(connector: &Connector, kept: usize) -> Pool {
+    Pool::new(connector.clone(), |pool| pool.pool_max_idle_per_host(kept))
 }
 
 /// The URI of a path at an address that the user or a node has given.

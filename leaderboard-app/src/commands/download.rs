@@ -11,7 +11,7 @@ use http_body::Body as _;
 use super::addresses::Policy;
 use super::client::{Client, next_frame};
 use super::request_error::RequestError;
-use super::{progress, say};
+use super::{console, progress, say};
 use crate::exit::{FAILED, Failure};
 
 /// The connection counts as lost after this time without data.
@@ -131,7 +131,7 @@ async fn pour_from(
         };
         let Some(frame) = frame else { break };
         has_begun = true;
-        match io::stdout().write_all(&frame) {
+        match console::write(io::stdout(), &frame) {
             Err(error) if in_part && error.kind() == io::ErrorKind::BrokenPipe => {
                 std::process::exit(0)
             }

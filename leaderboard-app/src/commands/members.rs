@@ -9,7 +9,7 @@ use super::client::Client;
 use super::request_error::RequestError;
 use super::table::{or_dash, table};
 use super::view::{ClusterView, MemberView, Refusal, printable};
-use super::{Output, progress, say, survey};
+use super::{Output, console, progress, say, survey};
 use crate::edge::address::NodeAddress;
 use crate::exit::{BAD_USAGE, FAILED, Failure};
 
@@ -107,7 +107,7 @@ pub(super) async fn add(
     ));
     tokio::select! {
         promoted = promote_when_ready(client, id) => promoted,
-        _ = tokio::signal::ctrl_c() => Err(interrupted(client, id).await),
+        () = console::ctrl_c() => Err(interrupted(client, id).await),
     }
 }
 

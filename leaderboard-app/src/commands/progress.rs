@@ -2,6 +2,8 @@
 
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressFinish, ProgressStyle};
 
+use super::console;
+
 /// Progress in bytes, whose total may be unknown.
 pub(crate) fn of_bytes(what: &'static str, total: Option<u64>) -> ProgressBar {
     let line = match total {
@@ -19,7 +21,12 @@ pub(crate) fn of_seconds(total: u64) -> ProgressBar {
 fn line_of(template: &str, total: Option<u64>) -> ProgressBar {
     let style = ProgressStyle::with_template(template).expect("the templates are those above");
     // Nothing is drawn if standard error is not a terminal.
-    ProgressBar::with_draw_target(total, ProgressDrawTarget::stderr())
+    let target = if console::is_captured() {
+        ProgressDrawTarget::hidden()
+    } else {
+        ProgressDrawTarget::stderr()
+    };
+    ProgressBar::with_draw_target(total, target)
         .with_style(style.progress_chars("=> "))
         .with_finish(ProgressFinish::AndClear)
 }

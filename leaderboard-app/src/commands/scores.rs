@@ -262,7 +262,10 @@ pub(super) fn rows(players: &[Row], marked: Option<&str>) -> String {
 
 /// A new random idempotency key.
 pub(crate) fn new_key() -> String {
-    let random = getrandom::u64().and_then(|high| Ok((high, getrandom::u64()?)));
+    let random = match raft_env::is_simulated() {
+        true => Ok((raft_env::random(), raft_env::random())),
+        false => getrandom::u64().and_then(|high| Ok((high, getrandom::u64()?))),
+    };
     let (high, low) = random.expect("the system has random numbers, or nothing here is safe");
     format!("{high:016x}{low:016x}")
 }

@@ -1,15 +1,16 @@
 //! `leaderboard status`: a line for each node, with its own view of the cluster.
 
-use std::io::{self, IsTerminal as _};
-use std::time::{Duration, Instant};
+use std::io;
+use std::time::Duration;
 
 use futures_util::future::join_all;
 use serde_json::{Value, json};
+use tokio::time::Instant;
 
 use super::client::Client;
 use super::table::{or_dash, table};
 use super::view::ClusterView;
-use super::{Output, StatusArgs, progress, say, survey};
+use super::{Output, StatusArgs, console, progress, say, survey};
 use crate::exit::{FAILED, Failure};
 
 mod network;
@@ -61,8 +62,8 @@ pub(super) async fn run(args: &StatusArgs) -> Result<(), Failure> {
         return show(&round.lines, &found, args.output, "");
     }
     // A terminal shows only the last status; in a file, they follow each other.
-    let before = if io::stdout().is_terminal() { "\u{1b}[H\u{1b}[2J" } else { "" };
-    let mut interrupted = std::pin::pin!(tokio::signal::ctrl_c());
+    let before = if console::is_terminal(&io::stdout()) { "\u{1b}[H\u{1b}[2J" } else { "" };
+    let mut interrupted = std::pin::pin!(console::ctrl_c());
     let (mut last, mut was_unsettled) = (Round::default(), false);
     loop {
         let round = async {
@@ -86,7 +87,7 @@ pub(super) async fn run(args: &StatusArgs) -> Result<(), Failure> {
         };
         tokio::select! {
             () = round => {}
-            _ = &mut interrupted => return Ok(()),
+            () = &mut interrupted => return Ok(()),
         }
     }
 }

@@ -2,7 +2,7 @@
 //! events `docs/stream.md` describes.
 
 use std::cell::RefCell;
-use std::io::{self, IsTerminal as _};
+use std::io;
 use std::time::Duration;
 
 use bytes::BytesMut;
@@ -15,7 +15,7 @@ use super::client::{Client, next_frame};
 use super::request_error::RequestError;
 use super::scores::{Row, TopArgs, read, rows};
 use super::view::printable;
-use super::{Output, progress, say};
+use super::{Output, console, progress, say};
 use crate::exit::{FAILED, Failure};
 
 pub(crate) const WATCH_HELP: &str = "\
@@ -69,7 +69,7 @@ struct Moved {
 pub(crate) async fn watch(args: &TopArgs) -> Result<(), Failure> {
     let client = &args.endpoints.client()?;
     let watched = &RefCell::new(Watched::default());
-    let mut interrupted = std::pin::pin!(tokio::signal::ctrl_c());
+    let mut interrupted = std::pin::pin!(console::ctrl_c());
     let following = async {
         loop {
             let followed = client.in_turn(Policy::UntilAnswered, |endpoint, limit| async move {
@@ -96,7 +96,7 @@ pub(crate) async fn watch(args: &TopArgs) -> Result<(), Failure> {
     };
     tokio::select! {
         ended = following => ended,
-        _ = &mut interrupted => Ok(()),
+        () = &mut interrupted => Ok(()),
     }
 }
 
@@ -184,7 +184,7 @@ impl TopArgs {
     }
 
     fn show(&self, watched: &Watched, changed: &[String]) {
-        if io::stdout().is_terminal() {
+        if console::is_terminal(&io::stdout()) {
             let season = self.ranking.season.as_deref().unwrap_or("all time");
             let head =
                 format!("{}, {season}, entry {}", self.ranking.board, watched.index.unwrap_or(0));

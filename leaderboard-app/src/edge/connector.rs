@@ -14,8 +14,8 @@ use http::uri::{PathAndQuery, Scheme};
 use hyper_rustls::{DefaultServerNameResolver, MaybeHttpsStream, ResolveServerName as _};
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioIo;
+use raft_env::net::{connect_any, network};
 use raft_grpc::Resolver;
-use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 use tower_service::Service;
@@ -24,6 +24,7 @@ use crate::edge::address::NodeAddress;
 use crate::edge::protection::Authorities;
 #[cfg(target_os = "linux")]
 use crate::edge::server::VANISHED_TIMEOUT;
+use crate::edge::socket::Socket;
 
 /// How long a connection may be silent before the system asks the other machine for a sign of life,
 /// and then between these questions.
@@ -40,7 +41,7 @@ pub(crate) struct Connector {
 }
 
 /// A connection for HTTP, in plaintext or TLS.
-pub(crate) type Wire = MaybeHttpsStream<TokioIo<TcpStream>>;
+pub(crate) type Wire = MaybeHttpsStream<TokioIo<Socket>>;
 
 impl Connector {
     /// Without authorities there is no TLS. Waits for DNS as long as that takes.
@@ -76,6 +77,16 @@ impl Connector {
         poll_fn(|cx| connector.poll_ready(cx)).await.map_err(io::Error::other)?;
         connector.call(uri).await.map_err(io::Error::other)
     }
+
+    async fn dial(&mut self, uri: &Uri) -> Result<Socket, Box<dyn Error + Send + Sync>> {
+        let Some(network) = network() else {
+            return Ok(Socket::Tcp(self.tcp.call(uri.clone()).await?.into_inner()));
+        };
+        let hosts = self.resolver.resolve(uri.host().unwrap_or_default()).await?;
+        let usual_port = if uri.scheme() == Some(&Scheme::HTTPS) { 443 } else { 80 };
+        let port = uri.port_u16().unwrap_or(usual_port);
+        Ok(Socket::Simulated(connect_any(&*network, &hosts, port, self.patience).await?))
+    }
 }
 
 impl Service<Uri> for Connector {
@@ -88,17 +99,16 @@ impl Service<Uri> for Connector {
     }
 
     fn call(&mut self, uri: Uri) -> Self::Future {
-        let connecting = self.tcp.call(uri.clone());
-        let (patience, authorities) = (self.patience, self.authorities.clone());
+        let mut this = self.clone();
         Box::pin(async move {
-            let stream = connecting.await?;
+            let stream = TokioIo::new(this.dial(&uri).await?);
             if uri.scheme() != Some(&Scheme::HTTPS) {
                 return Ok(stream.into());
             }
-            let authorities = authorities.ok_or("no certificate authority is configured")?;
+            let authorities = this.authorities.ok_or("no certificate authority is configured")?;
             let connector = TlsConnector::from(authorities.current());
             let name = DefaultServerNameResolver::default().resolve(&uri)?;
-            let shaking = timeout(patience, connector.connect(name, TokioIo::new(stream)));
+            let shaking = timeout(this.patience, connector.connect(name, TokioIo::new(stream)));
             let stream = shaking.await.map_err(|_| "no TLS handshake in time")?;
             Ok(stream.map_err(|error| why_no_tls(&error))?.into())
         })

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use http::header::{AUTHORIZATION, RETRY_AFTER, WWW_AUTHENTICATE};
 use http::{HeaderMap, HeaderName, HeaderValue, Request};
-use tokio::net::TcpStream;
+use raft_env::net;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
@@ -190,7 +190,7 @@ impl Guard {
     /// Accepts a connection, with TLS if configured, within `patience`. `None` if that fails.
     pub(crate) async fn receive(
         &self,
-        stream: TcpStream,
+        stream: net::Stream,
         patience: Duration,
         stopping: &mut watch::Receiver<bool>,
     ) -> Option<Stream> {

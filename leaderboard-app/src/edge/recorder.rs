@@ -57,6 +57,9 @@ pub(crate) fn tell<V: Display>(
 }
 
 fn recorder() -> Option<&'static PrometheusHandle> {
+    if raft_env::is_simulated() {
+        return None; // All machines of all simulations would share it.
+    }
     let install = || {
         let builder = PrometheusBuilder::new()
             .set_buckets_for_metric(Matcher::Suffix("_seconds".to_owned()), &SECONDS)

@@ -1,6 +1,5 @@
 //! `X-Request-Id`: the id of a request in the reply, and in the logs of the balancer and the nodes.
 
-use std::hash::{BuildHasher as _, RandomState};
 use std::sync::LazyLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -33,9 +32,15 @@ fn is_sane(id: &[u8]) -> bool {
 /// Generates ids: a counter that starts with 63 random bits in each process. So ids do not wrap
 /// around, and processes do not share them.
 fn next() -> HeaderValue {
-    static NEXT: LazyLock<AtomicU64> =
-        LazyLock::new(|| AtomicU64::new(RandomState::new().hash_one("a process") | 1 << 63));
+    static NEXT: LazyLock<AtomicU64> = LazyLock::new(|| AtomicU64::new(first()));
+    if raft_env::is_simulated() {
+        return first().into(); // Simulations would share the counter.
+    }
     NEXT.fetch_add(1, Ordering::Relaxed).into()
+}
+
+fn first() -> u64 {
+    raft_env::random() | 1 << 63
 }
 
 #[cfg(test)]

@@ -16,8 +16,9 @@ use hyper::body::{Body, Incoming};
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
+use raft_env::net::{Listener, Stream};
 use tokio::io::AsyncWriteExt as _;
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
@@ -97,7 +98,7 @@ pub(crate) trait Handler: Clone + Send + Sync + 'static {
 /// Serves until `shutdown` resolves. Then sets `stop` to true, accepts no more connections, and
 /// lets requests in progress finish.
 pub(crate) async fn serve<H: Handler>(
-    listener: TcpListener,
+    listener: Listener,
     guard: Arc<Guard>,
     limits: Limits,
     handler: impl Fn(SocketAddr) -> H,
@@ -145,7 +146,7 @@ impl Server {
     /// Accepts connections for ever; when there are too many, the next one waits for a free slot.
     async fn accept<H: Handler>(
         &self,
-        listener: &TcpListener,
+        listener: &Listener,
         handler: &impl Fn(SocketAddr) -> H,
         connections: &mut JoinSet<()>,
     ) {
@@ -173,14 +174,16 @@ impl Server {
     }
 
     /// Serves one connection to its last request, or until it switches to another protocol.
-    async fn connection<H: Handler>(mut self, stream: TcpStream, handler: H, slot: Arc<Slot>) {
-        // Replies are small and complete: waiting to fill a packet would only delay them.
-        if let Err(error) = stream.set_nodelay(true) {
-            log!(H, debug, %error, "cannot set TCP_NODELAY");
-        }
+    async fn connection<H: Handler>(mut self, stream: Stream, handler: H, slot: Arc<Slot>) {
         let Limits { head_timeout, head_bytes_max, .. } = self.limits;
-        if let Err(error) = give_up_vanished(&stream, head_timeout) {
-            log!(H, debug, %error, "cannot set TCP_USER_TIMEOUT");
+        if let Some(socket) = stream.as_tcp() {
+            // Replies are small and complete: waiting to fill a packet would only delay them.
+            if let Err(error) = socket.set_nodelay(true) {
+                log!(H, debug, %error, "cannot set TCP_NODELAY");
+            }
+            if let Err(error) = give_up_vanished(socket, head_timeout) {
+                log!(H, debug, %error, "cannot set TCP_USER_TIMEOUT");
+            }
         }
         let received = self.guard.receive(stream, head_timeout, &mut self.stopping).await;
         let Some(stream) = received else { return };
@@ -208,6 +211,7 @@ impl Server {
         });
         let connection = http1::Builder::new()
             .timer(TokioTimer::new())
+            .auto_date_header(!raft_env::is_simulated()) // It reads the system's clock.
             .header_read_timeout(head_timeout)
             // A client may close its half when it has sent its request, and still wants the answer.
             .half_close(true)
@@ -247,6 +251,8 @@ impl Server {
 
 #[cfg(all(test, target_os = "linux"))]
 mod tests {
+    use tokio::net::TcpListener;
+
     use super::*;
 
     #[tokio::test]

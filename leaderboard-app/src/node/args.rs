@@ -1,6 +1,7 @@
 //! Options of `leaderboard node`, and the settings that they result in.
 
 use std::collections::BTreeMap;
+use std::io;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -232,12 +233,22 @@ pub(crate) struct NodeOptions {
     /// that add players or boards are refused [default: the limit of the cgroup, the process or the machine]
     #[arg(long, env = "LEADERBOARD_MEMORY_MAX", value_name = "SIZE", value_parser = size)]
     pub(crate) memory_max: Option<u64>,
+    /// Size of a file of the log, for tests
+    #[arg(long, env = "LEADERBOARD_SEGMENT_BYTES", value_name = "SIZE", value_parser = size, hide = true)]
+    pub(crate) segment_bytes: Option<u64>,
+    /// Take a snapshot when the log has this size, however large the last snapshot is, for tests
+    #[arg(long, env = "LEADERBOARD_SNAPSHOT_AFTER_BYTES_MAX", value_name = "SIZE", value_parser = size, hide = true)]
+    pub(crate) snapshot_after_bytes_max: Option<u64>,
 }
 
 impl NodeOptions {
     pub(super) async fn into_settings(self) -> Result<NodeSettings, NodeError> {
         let mut settings = self.args.into_settings().await?;
         settings.protection.memory_max = self.memory_max;
+        let raft = &mut settings.raft;
+        raft.segment_bytes = self.segment_bytes.unwrap_or(raft.segment_bytes);
+        raft.snapshot_after_bytes_max =
+            self.snapshot_after_bytes_max.unwrap_or(raft.snapshot_after_bytes_max);
         Ok(settings)
     }
 }
@@ -369,10 +380,17 @@ pub(crate) fn members(
 
 async fn resolve(address: &str) -> Result<SocketAddr, NodeError> {
     let failed = |source| NodeError::Listen { address: address.to_owned(), source };
-    let mut found = tokio::net::lookup_host(address).await.map_err(failed)?;
-    found.next().ok_or_else(|| {
-        failed(std::io::Error::new(std::io::ErrorKind::NotFound, "the name has no address"))
-    })
+    if let Ok(address) = address.parse() {
+        return Ok(address);
+    }
+    let parts = address.rsplit_once(':').and_then(|(host, port)| Some((host, port.parse().ok()?)));
+    let (host, port) =
+        parts.ok_or_else(|| failed(io::Error::new(io::ErrorKind::InvalidInput, HOST_PORT)))?;
+    let found = raft_env::net::lookup(host.to_owned()).await.map_err(failed)?;
+    let nothing = || failed(io::Error::new(io::ErrorKind::NotFound, "the name has no address"));
+    let mut first = *found.first().ok_or_else(nothing)?;
+    first.set_port(port);
+    Ok(first)
 }
 
 pub(crate) fn node_id(text: &str) -> Result<NodeId, String> {

@@ -47,7 +47,8 @@ pub(crate) async fn backup(api: Arc<Api>, request: Request) -> Result<Response, 
             majority first.";
         return Err(Problem::try_again(Code::NoLeader, detail));
     }
-    let since_epoch = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
+    let since_epoch =
+        raft_env::wall_clock().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
     let taken = Timestamp(u64::try_from(since_epoch.as_millis()).unwrap_or_default());
     // The leader's clock may be ahead.
     let head = Head { cluster: status.cluster, position, taken: taken.max(latest) };
@@ -79,7 +80,7 @@ async fn with_whole_log(
         }
         (position, state.latest(), state.capture())
     };
-    let applied = tokio::task::spawn_blocking(apply).await;
+    let applied = raft_env::task::spawn_blocking(apply).await;
     applied
         .map_err(|error| Problem::refused(Code::Internal, format!("The backup failed: {error}.")))
 }

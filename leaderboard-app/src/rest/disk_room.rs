@@ -29,6 +29,9 @@ impl DiskRoom {
     /// Reads the free space regularly until the node stops. It uses a separate thread, because a
     /// disk that hangs must not hold up anything else.
     pub(crate) async fn watch(self, dir: PathBuf, mut stopping: watch::Receiver<bool>) {
+        if raft_env::is_simulated() {
+            return;
+        }
         describe();
         loop {
             let dir = dir.clone();

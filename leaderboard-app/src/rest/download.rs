@@ -61,7 +61,7 @@ fn body_within(
 ) -> Body {
     let (to_relay, written) = mpsc::channel(1);
     let (to_client, pieces) = mpsc::channel(PIECES_MAX);
-    let writing = tokio::task::spawn_blocking(move || write(&mut Pieces(to_relay)));
+    let writing = raft_env::task::spawn_blocking(move || write(&mut Pieces(to_relay)));
     let (complete, is_complete) = oneshot::channel();
     tokio::spawn(async move {
         if relay(written, to_client, grace).await && matches!(writing.await, Ok(Ok(()))) {
@@ -98,7 +98,7 @@ struct Pieces(mpsc::Sender<Bytes>);
 
 impl Write for Pieces {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let sent = self.0.blocking_send(Bytes::copy_from_slice(bytes));
+        let sent = raft_env::task::blocking_send(&self.0, Bytes::copy_from_slice(bytes));
         sent.map_err(|_| io::Error::from(io::ErrorKind::BrokenPipe))?;
         Ok(bytes.len())
     }

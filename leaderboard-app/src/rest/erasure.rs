@@ -97,7 +97,8 @@ impl Erasure {
         let is_alone = self.raft.status().raft.membership.voters().len() < 2;
         let keeps_segments = is_alone && removal.1 == LogIndex(0);
         let dir = self.data_dir.clone();
-        let deleted = tokio::task::spawn_blocking(move || delete_quarantined(&dir, keeps_segments));
+        let deleted =
+            raft_env::task::spawn_blocking(move || delete_quarantined(&dir, keeps_segments));
         tokio::time::timeout(timeout, deleted).await.map_err(text)?.map_err(text)?.map_err(text)
     }
 }
@@ -105,26 +106,36 @@ impl Erasure {
 /// Deletes `snapshot-….broken` and `segment-….broken`. Fails if one stays.
 fn delete_quarantined(dir: &Path, keeps_segments: bool) -> io::Result<()> {
     let mut kept = Vec::new();
-    for file in fs::read_dir(dir)? {
-        let file = file?;
-        let (name, path) = (file.file_name(), file.path());
-        let name = name.to_str().and_then(|name| name.strip_suffix(".broken"));
-        match name.and_then(|name| name.split_once('-')) {
+    let simulated = raft_env::disk(dir);
+    let mut names = simulated.as_ref().map_or_else(|| names_in(dir), |disk| disk.list())?;
+    names.sort_unstable();
+    for name in names {
+        let path = dir.join(&name);
+        match name.strip_suffix(".broken").and_then(|name| name.split_once('-')) {
             Some(("segment", _)) if keeps_segments => kept.push(path.display().to_string()),
             Some(("segment" | "snapshot", _)) => {
                 let named = |error| io::Error::other(format!("{}: {error}", path.display()));
-                fs::remove_file(&path).map_err(named)?;
+                let removed = simulated
+                    .as_ref()
+                    .map_or_else(|| fs::remove_file(&path), |disk| disk.remove(&name));
+                removed.map_err(named)?;
                 tracing::info!(target: "leaderboard_app::node::erasure", "deleted {}, which may have had removed players", path.display());
             }
             _ => {}
         }
     }
-    fs::File::open(dir)?.sync_all()?;
+    simulated.map_or_else(|| fs::File::open(dir)?.sync_all(), |disk| disk.sync_directory())?;
     if kept.is_empty() {
         return Ok(());
     }
     let kept = kept.join(", ");
     Err(io::Error::other(format!("no other node has the entries in {kept}: move or delete them")))
+}
+
+/// The names of the files in a real directory, except those that are not Unicode.
+fn names_in(dir: &Path) -> io::Result<Vec<String>> {
+    let names = fs::read_dir(dir)?.map(|file| Ok(file?.file_name().into_string().ok()));
+    names.filter_map(Result::transpose).collect()
 }
 
 fn text(error: impl Display) -> String {

@@ -4,5 +4,5 @@
 /// Drops a value on a thread of its own.
 pub(crate) fn discard<T: Send + 'static>(value: T) {
     // If no thread can be started, the value is dropped here with the closure.
-    let _ = std::thread::Builder::new().name("discard".to_owned()).spawn(move || drop(value));
+    let _ = raft_env::thread::spawn("discard", move || drop(value));
 }

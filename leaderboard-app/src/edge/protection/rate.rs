@@ -1,11 +1,14 @@
 //! Rate limits for each client, in memory that does not grow with their number.
 
 use std::fmt;
-use std::hash::{BuildHasher as _, RandomState};
 use std::net::IpAddr;
 use std::str::FromStr;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use crate::edge::keyed_hash::KeyedHash;
 
 /// Number of places for clients. A client that shares both of its places with others gets only what
 /// they leave; with ten thousand busy clients, this happens to fewer than one in ten.
@@ -86,7 +89,7 @@ pub(super) struct Limiter {
     interval: u64,
     ahead_max: u64,
     start: Instant,
-    hashers: [RandomState; 2],
+    hashers: [KeyedHash; 2],
     places: Box<[AtomicU64]>,
 }
 
@@ -103,7 +106,7 @@ impl Limiter {
             interval,
             ahead_max: interval.saturating_mul(u64::from(limit.burst.max(1)) - 1),
             start: Instant::now(),
-            hashers: <[RandomState; 2]>::default(),
+            hashers: <[KeyedHash; 2]>::default(),
             places: (0..PLACES).map(|_| AtomicU64::new(0)).collect(),
         }
     }

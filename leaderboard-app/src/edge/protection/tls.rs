@@ -8,15 +8,15 @@ use std::future::Future;
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use followed_files::{Content, FileError, Followed, Validity, Validness, roughly};
+use raft_env::net;
 use rustls::ServerConfig;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
 use rustls::version::TLS13;
-use tokio::io::AsyncWriteExt as _;
-use tokio::net::TcpStream;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::sync::watch;
 use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
@@ -46,7 +46,7 @@ const HANDSHAKE: u8 = 22;
 pub(super) const ALPN: &[u8] = b"http/1.1";
 
 /// A client's connection, in plaintext or TLS.
-pub(crate) type Stream = Either<TcpStream, Box<TlsStream<TcpStream>>>;
+pub(crate) type Stream = Either<net::Stream, Box<TlsStream<net::Stream>>>;
 
 /// How often the log repeats that the certificate expires soon, or has expired.
 const REMIND_INTERVAL: Duration = Duration::from_secs(60 * 60);
@@ -96,9 +96,9 @@ impl Tls {
     }
 
     /// Accepts a connection, after checking that the client uses TLS.
-    async fn accept(&self, stream: TcpStream) -> io::Result<Stream> {
-        let mut first = [0];
-        if stream.peek(&mut first).await? > 0 && first != [HANDSHAKE] {
+    async fn accept(&self, stream: net::Stream) -> io::Result<Stream> {
+        let (first, stream) = peek(stream).await?;
+        if first.is_some_and(|first| first != HANDSHAKE) {
             refuse(stream).await?;
             return Err(io::Error::other("it is plaintext, and this port requires TLS"));
         }
@@ -112,7 +112,7 @@ impl Tls {
 /// it, is too slow, or the server stops.
 pub(super) async fn receive(
     tls: Option<&Tls>,
-    stream: TcpStream,
+    stream: net::Stream,
     patience: Duration,
     stopping: &mut watch::Receiver<bool>,
 ) -> Option<Stream> {
@@ -124,8 +124,23 @@ pub(super) async fn receive(
     accepted.inspect_err(|why| tracing::debug!(target: "leaderboard_app::protection::tls", %why, "no TLS with a client")).ok()
 }
 
+/// The first byte, if there is one, and the stream, which still begins with it.
+async fn peek(mut stream: net::Stream) -> io::Result<(Option<u8>, net::Stream)> {
+    let mut first = [0];
+    if let Some(socket) = stream.as_tcp() {
+        let count = socket.peek(&mut first).await?;
+        return Ok(((count > 0).then_some(first[0]), stream));
+    }
+    if stream.read(&mut first).await? == 0 {
+        return Ok((None, stream));
+    }
+    let (read, write) = tokio::io::split(stream);
+    let whole = tokio::io::join(io::Cursor::new(first).chain(read), write);
+    Ok((Some(first[0]), net::Stream::new(whole)))
+}
+
 /// Responds to a plaintext request with the reason for the refusal.
-async fn refuse(stream: TcpStream) -> io::Result<()> {
+async fn refuse(stream: net::Stream) -> io::Result<()> {
     let detail = "The request was not read: use https:// instead of http://.";
     let advice = (Outcome::NotApplied, Retry::Never);
     let problem: Vec<u8> = problem::response(Code::TlsRequired, detail, advice, None).into_body();
@@ -146,7 +161,7 @@ impl ServerCertificate {
     fn remind(&self) {
         let Some(validity) = self.validity else { return };
         let file = self.certificate.display();
-        match validity.at(SystemTime::now()) {
+        match validity.at(raft_env::wall_clock()) {
             Validness::Valid => {}
             Validness::Ending(rest) => tracing::warn!(
                 target: "leaderboard_app::protection::tls",
@@ -218,7 +233,7 @@ fn of_files(contents: &[Content]) -> Result<ServerCertificate, FileError> {
 
 #[cfg(test)]
 mod tests {
-    use std::time::UNIX_EPOCH;
+    use std::time::{SystemTime, UNIX_EPOCH};
 
     use super::*;
     use crate::commands::certs::{self, CertsArgs};

@@ -18,6 +18,7 @@ use super::outbox::Outbox;
 use super::{FAREWELL, Frames, PATH, PROTOCOL, READ_BYTES};
 use crate::edge::address::NodeAddress;
 use crate::edge::connector::{Connector, Wire};
+use crate::edge::socket::Socket;
 
 /// Maximum bytes of the response to an upgrade request.
 const WELCOME_BYTES_MAX: usize = 16 << 10;
@@ -67,11 +68,17 @@ impl Trunk {
         let mut wire = TokioIo::new(connector.connect(address).await?);
         let Some(held) = upgrade(&mut wire, &host, key).await? else { return Ok(None) };
         Ok(Some(match wire.into_inner() {
-            // The halves of a TCP stream are independent of each other.
-            Wire::Http(stream) => {
-                let (read, write) = stream.into_inner().into_split();
-                Self::begin(host, Frames { connection: read, held }, write)
-            }
+            Wire::Http(stream) => match stream.into_inner() {
+                // The halves of a TCP stream are independent of each other.
+                Socket::Tcp(stream) => {
+                    let (read, write) = stream.into_split();
+                    Self::begin(host, Frames { connection: read, held }, write)
+                }
+                Socket::Simulated(stream) => {
+                    let (read, write) = tokio::io::split(stream);
+                    Self::begin(host, Frames { connection: read, held }, write)
+                }
+            },
             Wire::Https(stream) => {
                 let (read, write) = tokio::io::split(stream.into_inner());
                 Self::begin(host, Frames { connection: read, held }, write)

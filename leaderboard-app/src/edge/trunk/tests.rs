@@ -48,7 +48,7 @@ impl Node {
         tokio::spawn(async move {
             let trunk_server = TrunkServer::new(answer, PATIENCE, stopping.clone());
             while let Ok((stream, _)) = listener.accept().await {
-                let stream = guard.receive(stream, PATIENCE, &mut stopping).await.unwrap();
+                let stream = guard.receive(stream.into(), PATIENCE, &mut stopping).await.unwrap();
                 let trunk_server = trunk_server.clone();
                 let service = service_fn(move |mut request| {
                     let wanted = knows_trunks && wants_trunk(&request);

@@ -8,10 +8,11 @@ use leaderboard_app_state::board::Submission;
 use leaderboard_app_state::log::change::{Change, SCORES_MAX};
 use leaderboard_app_state::reply::Outcome;
 use leaderboard_app_state::types::Player;
+use raft_env::task::spawn_blocking;
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::{Value, json};
-use tokio::task::{spawn_blocking, yield_now};
+use tokio::task::yield_now;
 
 use super::export::choice;
 use super::scores::check_season;

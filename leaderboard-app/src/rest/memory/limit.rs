@@ -9,6 +9,9 @@ const UNKNOWN: u64 = 1 << 50;
 
 /// The smallest of the limits of cgroups, of the process and of the machine.
 pub(super) fn of_system() -> u64 {
+    if raft_env::is_simulated() {
+        return UNKNOWN;
+    }
     // These also count stacks and the allocator's reserves, which are mapped and never used.
     let data = getrlimit(Resource::Data).current.map(|bytes| bytes / 4 * 3);
     let address_space = getrlimit(Resource::As).current.map(|bytes| bytes / 2);

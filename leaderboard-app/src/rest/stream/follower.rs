@@ -3,7 +3,6 @@
 
 use std::convert::Infallible;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use futures_util::stream::{self, StreamExt as _};
@@ -41,10 +40,8 @@ impl Follower {
     /// The body of a response: the delay for reconnecting, and then all messages. It creates a
     /// message only when the one before is on its way.
     pub(super) fn into_body(self) -> Body {
-        static COUNT: AtomicU64 = AtomicU64::new(0);
-        // Clients that arrive in a row get very different delays, so that they do not return all at
-        // once.
-        let spread = COUNT.fetch_add(97, Ordering::Relaxed) % RETRY_SPREAD_MS;
+        // Jitter, so that clients do not return all at once.
+        let spread = raft_env::random() % RETRY_SPREAD_MS;
         let greeting = messages::retry(RETRY_MS + spread);
         let messages = stream::iter([greeting]).chain(stream::unfold(self, Self::next));
         Body::from_stream(messages.map(Ok::<_, Infallible>))

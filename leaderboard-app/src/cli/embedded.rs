@@ -1,0 +1,82 @@
+//! Runs a command inside another program, such as a simulation.
+
+use std::cell::RefCell;
+use std::ffi::OsString;
+
+use clap::{CommandFactory as _, FromArgMatches as _};
+
+use super::{Cli, Command, obey, parse_with, variables};
+use crate::commands::console;
+use crate::exit::{BAD_USAGE, Failure};
+
+/// How an embedded command has ended.
+#[derive(Clone, Debug)]
+#[doc(hidden)]
+#[non_exhaustive]
+pub struct Embedded {
+    /// The exit code that the program would have.
+    pub exit_code: u8,
+    /// What it would have printed to standard output and standard error, except for log lines.
+    pub output: String,
+}
+
+/// Runs a node, a balancer or a client command on the caller's runtime. `args` lacks the name of the
+/// program. It ignores `LEADERBOARD_…` variables, and leaves logging, signals and limits of the
+/// process alone. `shutdown` stops a node or a balancer; to stop another command, drop the future.
+#[doc(hidden)]
+pub async fn run_embedded(
+    args: Vec<String>,
+    shutdown: impl Future<Output = ()> + Send + 'static,
+) -> Embedded {
+    let cli = match parse(args) {
+        Ok(cli) if can_be_embedded(&cli.command) => cli,
+        Ok(_) => {
+            let output = "leaderboard: this command needs a process of its own\n".to_owned();
+            return Embedded { exit_code: BAD_USAGE, output };
+        }
+        Err(error) => {
+            let exit_code = u8::try_from(error.exit_code()).unwrap_or(BAD_USAGE);
+            return Embedded { exit_code, output: error.to_string() };
+        }
+    };
+    let (ended, output) = console::capture(obey(&cli, Box::pin(shutdown))).await;
+    let output = String::from_utf8_lossy(&output).into_owned();
+    match ended {
+        Ok(()) => Embedded { exit_code: 0, output },
+        Err(Failure { exit_code, message }) => {
+            Embedded { exit_code, output: format!("{output}leaderboard: {}\n", message.trim_end()) }
+        }
+    }
+}
+
+fn parse(args: Vec<String>) -> Result<Cli, clap::Error> {
+    thread_local! {
+        /// Kept, because building the definition takes much longer than parsing with it.
+        static PARSER: RefCell<clap::Command> = RefCell::new(definition());
+    }
+    let changes_defaults = args.iter().any(|arg| arg == "node" || arg.starts_with("--config"));
+    let args = args.into_iter().map(OsString::from);
+    let args: Vec<_> = std::iter::once("leaderboard".into()).chain(args).collect();
+    if changes_defaults {
+        return parse_with(definition(), &args);
+    }
+    Cli::from_arg_matches(&PARSER.with_borrow_mut(|parser| parser.try_get_matches_from_mut(args))?)
+}
+
+fn definition() -> clap::Command {
+    variables::as_people_set_them(variables::ignored(Cli::command()))
+}
+
+const fn can_be_embedded(command: &Command) -> bool {
+    !matches!(
+        command,
+        Command::Cluster(_)
+            | Command::Import(_)
+            | Command::Bench(_)
+            | Command::Log(_)
+            | Command::Certs(_)
+            | Command::Key(_)
+            | Command::Completions(_)
+            | Command::Man(_)
+    )
+}
