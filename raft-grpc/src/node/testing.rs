@@ -43,24 +43,6 @@ pub(crate) async fn start_on_disk(
     start_member(1, listener, Arc::new(disk.for_this_life()), peers).await
 }
 
-/// Starts a cluster with one node for each disk.
-pub(crate) async fn start_cluster(disks: &[SimDisk]) -> Vec<(RaftHandle<Count>, NodeTask)> {
-    let listen = |_| TcpListener::bind(("127.0.0.1", 0)).expect("a free port");
-    let listeners: Vec<TcpListener> = disks.iter().map(listen).collect();
-    let address = |listener: &TcpListener| listener.local_addr().expect("it is bound").to_string();
-    let addresses = listeners.iter().map(address);
-    let peers: BTreeMap<_, _> = (1..).map_while(NodeId::new).zip(addresses).collect();
-    let mut nodes = Vec::new();
-    for ((id, listener), disk) in peers.keys().copied().zip(listeners).zip(disks) {
-        let disk = Arc::new(disk.for_this_life());
-        let mut config = config(id, listener.local_addr().expect("it is bound"), peers.clone());
-        // On a busy machine a shorter one causes elections that the test does not expect.
-        config.election_timeout = Duration::from_millis(300);
-        nodes.push(start_with(config, listener, disk).await);
-    }
-    nodes
-}
-
 pub(crate) async fn start_member(
     id: u64,
     listener: TcpListener,
@@ -69,16 +51,8 @@ pub(crate) async fn start_member(
 ) -> (RaftHandle<Count>, NodeTask) {
     let id = NodeId::new(id).expect("not zero");
     let listen = listener.local_addr().expect("it is bound");
-    start_with(config(id, listen, peers), listener, disk).await
-}
-
-async fn start_with(
-    config: NodeConfig,
-    listener: TcpListener,
-    disk: Arc<dyn Disk>,
-) -> (RaftHandle<Count>, NodeTask) {
     let io = NodeIo::bound_to(listener).disk(disk);
-    super::start_with(io, config, Count(0)).await.expect("it starts")
+    super::start_with(io, config(id, listen, peers), Count(0)).await.expect("it starts")
 }
 
 pub(crate) fn config(

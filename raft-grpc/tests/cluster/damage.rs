@@ -5,8 +5,8 @@ use std::os::unix::fs::FileExt as _;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use crate::harness::{Cluster, Counter, Running, number_command, wait_for};
-use raft_grpc::{NotApplied, StartError};
+use crate::harness::{Cluster, Counter, Running, wait_for};
+use raft_grpc::StartError;
 
 /// The segment files of a node, in order.
 pub(crate) fn segments(cluster: &Cluster, number: usize) -> Vec<PathBuf> {
@@ -32,59 +32,6 @@ pub(crate) fn damage(segment: &PathBuf) {
 
 fn is_limping(cluster: &Cluster, number: usize) -> bool {
     cluster.handle(number).status().log.limping_until.is_some()
-}
-
-/// A cluster that was stopped after some commands.
-fn stopped_after(commands: u64) -> Cluster {
-    let mut cluster = Cluster::started(3);
-    for _ in 0..commands {
-        cluster.propose(1, 1).expect("nothing is broken");
-    }
-    cluster.agreed_state();
-    for number in 1..=3 {
-        cluster.kill(number);
-    }
-    cluster
-}
-
-#[test]
-fn a_node_whose_entries_are_damaged_limps_until_the_others_have_filled_it_up() {
-    let mut cluster = stopped_after(40);
-    damage(segments(&cluster, 2).last().expect("it has a log"));
-    cluster.start(2);
-    assert!(is_limping(&cluster, 2), "it has lost entries that it had acknowledged");
-    cluster.start(1);
-    cluster.start(3);
-    wait_for("the damaged node to be whole", || (!is_limping(&cluster, 2)).then_some(()));
-    assert_eq!(cluster.agreed_state(), (40, 40));
-    // The node is a normal member again, even after another restart.
-    cluster.kill(2);
-    cluster.start(2);
-    assert!(!is_limping(&cluster, 2));
-    cluster.kill(if cluster.leader() == 1 { 1 } else { 3 });
-    cluster.propose(2, 1).expect("two of three are a majority");
-    assert_eq!(cluster.agreed_state(), (41, 41));
-}
-
-#[test]
-fn two_damaged_nodes_of_three_elect_the_one_that_is_whole() {
-    let mut cluster = stopped_after(40);
-    for number in [1, 3] {
-        damage(segments(&cluster, number).last().expect("it has a log"));
-        cluster.start(number);
-    }
-    // These two are a majority, but lost entries that they had acknowledged: neither may become
-    // leader.
-    let patience = 4 * cluster.configs[0].election_timeout;
-    let handle = cluster.handle(1);
-    let answer = cluster.block_on(handle.propose_within(number_command(1), patience));
-    assert_eq!(answer, Err(NotApplied::NoLeader.into()));
-    cluster.start(2);
-    assert_eq!(cluster.leader(), 2, "nobody else has what was acknowledged");
-    wait_for("both to be whole", || {
-        (!is_limping(&cluster, 1) && !is_limping(&cluster, 3)).then_some(())
-    });
-    assert_eq!(cluster.agreed_state(), (40, 40));
 }
 
 #[test]

@@ -42,18 +42,6 @@ fn leader_without_directory_refuses_and_the_others_go_on() {
 }
 
 #[test]
-fn follower_without_directory_completes_no_majority() {
-    let mut cluster = Cluster::started(3);
-    cluster.propose(1, 5).unwrap();
-    cluster.kill(cluster.follower());
-    let (leader, follower) = (cluster.handle(cluster.leader()), cluster.follower());
-    move_away(&cluster, follower);
-    let patience = 4 * cluster.configs[0].election_timeout;
-    cluster.block_on(leader.propose_within(number_command(1), patience)).unwrap_err();
-    until_missed(&cluster.handle(follower));
-}
-
-#[test]
 fn only_node_without_directory_survives_a_snapshot() {
     let cluster = Cluster::started(1);
     cluster.propose(1, 5).unwrap();

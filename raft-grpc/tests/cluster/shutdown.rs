@@ -4,7 +4,7 @@ use std::net::TcpListener;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use crate::harness::{Cluster, Counter, PATIENCE, Running, number_command, wait_for};
+use crate::harness::{Cluster, Counter, PATIENCE, Running, number_command};
 use bytes::Bytes;
 use raft_grpc::{
     AppliedEntry, Capture, Consistency, Fatal, NotApplied, ProposeError, ReadError, RestoreError,
@@ -69,20 +69,6 @@ fn a_shutdown_answers_every_waiter_and_releases_everything() {
     assert!((applied..=applied + unknown as u64).contains(&sum), "{applied} + {unknown}? {sum}");
 }
 
-#[test]
-fn a_shutdown_in_the_middle_of_nothing_takes_no_time() {
-    let mut cluster = Cluster::started(1);
-    assert_eq!(cluster.propose(1, 1), Ok(1));
-    let node = cluster.take(1);
-    cluster.block_on(async {
-        let shutdown = tokio::time::timeout(Duration::from_secs(1), node.handle.shutdown());
-        shutdown.await.expect("nothing is in flight");
-        let refused = node.handle.propose(number_command(1)).await;
-        assert_eq!(refused, Err(NotApplied::ShuttingDown.into()));
-    });
-    assert!(cluster.block_on(node.life_end()).is_ok());
-}
-
 /// A state machine that blocks until the gate is opened, or panics.
 struct Stubborn {
     gate: Arc<Mutex<()>>,
@@ -144,32 +130,6 @@ fn overload_is_refused_at_the_door_and_nothing_that_was_taken_is_lost() {
         let read = node.handle.read(Consistency::Linearizable).await.expect("it serves reads");
         assert_eq!(read.applied, 1 + applied as u64);
     });
-}
-
-#[test]
-fn what_does_not_finish_in_the_grace_is_answered_as_unknown() {
-    let mut cluster = Cluster::new(1);
-    cluster.configs[0].shutdown_grace = Duration::from_millis(100);
-    let (node, gate) = stubborn(&cluster);
-    cluster.block_on(node.handle.propose(Bytes::new())).expect("nothing is broken");
-    let closed = gate.lock().expect("nobody panicked");
-    let handle = node.handle.clone();
-    let waiting = std::thread::spawn(move || {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-        let runtime = runtime.expect("a runtime");
-        runtime.block_on(handle.propose_within(Bytes::new(), Duration::from_millis(500)))
-    });
-    wait_for("the commit", || (node.handle.status().raft.commit.0 == 3).then_some(()));
-    let handle = node.handle.clone();
-    let stopping = std::thread::spawn(move || {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-        runtime.expect("a runtime").block_on(handle.shutdown());
-    });
-    // The blocked state machine has the entry, so only the caller's timeout ends the wait.
-    let outcome = waiting.join().expect("no panic");
-    assert_eq!(outcome, Err(Unknown::Timeout.into()));
-    drop(closed);
-    stopping.join().expect("no panic");
 }
 
 #[test]

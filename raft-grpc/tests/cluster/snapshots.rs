@@ -1,12 +1,12 @@
-//! Snapshots keep the log short, and bring nodes up to date that need deleted entries.
+//! Snapshots keep the log short.
 
 use std::path::Path;
 
-use crate::harness::{Cluster, id, number_command, wait_for};
+use crate::harness::{Cluster, number_command, wait_for};
 use raft_grpc::{Consistency, LogIndex};
 
 /// A cluster whose nodes take snapshots often and keep few of the entries that these contain.
-pub(crate) fn forgetful(size: usize) -> Cluster {
+fn forgetful(size: usize) -> Cluster {
     let mut cluster = Cluster::new(size);
     for config in &mut cluster.configs {
         config.segment_bytes = 64 << 10;
@@ -20,7 +20,7 @@ pub(crate) fn forgetful(size: usize) -> Cluster {
 }
 
 /// Adds 1 `times` times, with a hundred clients.
-pub(crate) fn count(cluster: &Cluster, at: usize, times: u64) {
+fn count(cluster: &Cluster, at: usize, times: u64) {
     cluster.block_on(async {
         let mut tasks = tokio::task::JoinSet::new();
         for client in 0..100 {
@@ -38,7 +38,7 @@ pub(crate) fn count(cluster: &Cluster, at: usize, times: u64) {
     });
 }
 
-pub(crate) fn base(cluster: &Cluster, number: usize) -> LogIndex {
+fn base(cluster: &Cluster, number: usize) -> LogIndex {
     cluster.handle(number).status().raft.base.index
 }
 
@@ -86,57 +86,4 @@ fn the_log_is_let_go_of_and_a_start_goes_on_from_the_snapshot() {
     }
     count(&cluster, 2, 10);
     agree(&cluster, 5_010);
-}
-
-#[test]
-fn who_was_away_for_long_fetches_a_snapshot() {
-    let mut cluster = forgetful(3);
-    count(&cluster, 1, 100);
-    cluster.leader();
-    let away = cluster.follower();
-    cluster.kill(away);
-    let at = cluster.leader();
-    count(&cluster, at, 5_000);
-    wait_for("the leader to let go of what is missed", || {
-        (base(&cluster, at) > LogIndex(3_000)).then_some(())
-    });
-    cluster.start(away);
-    agree(&cluster, 5_100);
-    wait_for("the status to say that it has it from a snapshot", || {
-        (base(&cluster, away) > LogIndex(3_000)).then_some(())
-    });
-    count(&cluster, away, 10);
-    agree(&cluster, 5_110);
-    // The restored node is a full member: without another node its vote is needed, and it can lead.
-    cluster.kill(at);
-    cluster.leader();
-    count(&cluster, away, 10);
-    agree(&cluster, 5_120);
-}
-
-#[test]
-fn a_large_snapshot_comes_in_pieces_while_the_others_go_on() {
-    let mut cluster = forgetful(3);
-    let padding = 20 << 20;
-    cluster.padding = padding;
-    for number in 1..=3 {
-        cluster.kill(number);
-        cluster.configs[number - 1].snapshot_after_bytes = 256 << 10;
-        cluster.start(number);
-    }
-    cluster.leader();
-    let away = cluster.follower();
-    cluster.kill(away);
-    let at = cluster.leader();
-    count(&cluster, at, 10_000);
-    wait_for("the leader to let go of what is missed", || {
-        (base(&cluster, at) > LogIndex(2_000)).then_some(())
-    });
-    cluster.start(away);
-    let term = cluster.handle(at).status().raft.term;
-    count(&cluster, at, 2_000);
-    agree(&cluster, 12_000);
-    assert_eq!(cluster.handle(at).status().raft.term, term, "nobody had to be elected");
-    assert_eq!(cluster.handle(away).read_stale().padding, padding);
-    assert_ne!(cluster.handle(away).status().raft.leader, Some(id(away)));
 }

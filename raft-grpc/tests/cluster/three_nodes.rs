@@ -1,10 +1,10 @@
 //! Three nodes in one process: replication, and the loss and return of a node.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use crate::harness::{Cluster, id, number_command, number_in, wait_for};
+use crate::harness::{Cluster, PATIENCE, number_command, wait_for};
 use bytes::Bytes;
-use raft_grpc::{Consistency, NotApplied, ProposeError, ReadError};
+use raft_grpc::{Consistency, LogIndex, NotApplied, ReadError};
 
 #[test]
 fn three_nodes_replicate_whoever_is_asked() {
@@ -51,28 +51,6 @@ fn the_others_go_on_without_the_leader_and_it_comes_back() {
     cluster.start(first);
     assert_eq!(cluster.agreed_state(), (3, 2));
     assert_eq!(cluster.propose(first, 3), Ok(6));
-}
-
-/// With their own election timeouts the other nodes would wait for `PATIENT`.
-#[test]
-fn a_leader_whose_process_has_ended_is_not_waited_for() {
-    const PATIENT: Duration = Duration::from_secs(8);
-    let mut cluster = Cluster::new(3);
-    cluster.configs[0].election_timeout = Duration::from_secs(2);
-    for config in &mut cluster.configs[1..] {
-        config.election_timeout = PATIENT;
-    }
-    for number in 1..=3 {
-        cluster.start(number);
-    }
-    assert_eq!((cluster.leader(), cluster.propose(2, 1)), (1, Ok(1)));
-    // Either of the other nodes can win an election now.
-    assert_eq!(cluster.agreed_state(), (1, 1));
-    let killed = Instant::now();
-    cluster.kill(1);
-    cluster.leader();
-    assert!(killed.elapsed() < PATIENT, "they waited for {:?}", killed.elapsed());
-    assert_eq!(cluster.propose(3, 2), Ok(3));
 }
 
 #[test]
@@ -135,50 +113,12 @@ fn a_read_at_an_index_waits_for_it() {
         let read = follower.read(Consistency::AtLeast(index)).await.expect("it catches up");
         assert_eq!((read.sum, read.applied() >= applied.position), (7, true));
         drop(read);
-        let far = raft_grpc::LogIndex(u64::MAX);
+        let far = LogIndex(u64::MAX);
         let short = Duration::from_millis(50);
         let read = follower.read_within(Consistency::AtLeast(far), short).await;
         assert_eq!(read.err(), Some(ReadError::Timeout));
     });
     assert_eq!(leader.read_stale().sum, 7);
-}
-
-#[test]
-fn without_a_majority_nothing_is_promised() {
-    let mut cluster = Cluster::new(3);
-    cluster.start(1);
-    let handle = cluster.handle(1);
-    let short = Duration::from_millis(300);
-    cluster.block_on(async {
-        let write = handle.propose_within(number_command(1), short).await;
-        assert_eq!(write, Err(NotApplied::NoLeader.into()));
-        let read = handle.read_within(Consistency::Linearizable, short).await;
-        assert_eq!(read.err(), Some(ReadError::NoLeader));
-        let read = handle.read_within(Consistency::Stale, short).await;
-        assert_eq!(read.expect("the local state is there").sum, 0);
-    });
-    cluster.start(2);
-    assert_eq!(cluster.propose(1, 1), Ok(1), "the write that was not applied never is");
-}
-
-#[test]
-fn a_leader_cut_off_from_its_majority_does_not_answer_as_one() {
-    let mut cluster = Cluster::started(3);
-    let leader = cluster.leader();
-    cluster.propose(leader, 1).expect("nothing is broken");
-    for number in cluster.running() {
-        if number != leader {
-            cluster.kill(number);
-        }
-    }
-    let handle = cluster.handle(leader);
-    let short = Duration::from_millis(1500);
-    cluster.block_on(async {
-        let read = handle.read_within(Consistency::Linearizable, short).await;
-        assert!(matches!(read.err(), Some(ReadError::NoLeader | ReadError::Timeout)));
-        let write = handle.propose_within(number_command(1), short).await;
-        assert!(write.is_err(), "{write:?}");
-    });
 }
 
 #[test]
@@ -204,58 +144,32 @@ fn what_is_too_large_is_refused_at_the_door_and_what_is_just_not_travels() {
     assert_eq!(cluster.agreed_state(), (0, 0));
 }
 
+/// The lock of the system keeps new readers behind a waiting writer; the simulated one does not.
 #[test]
-fn a_follower_finds_the_new_leader_for_what_was_not_sent() {
-    let mut cluster = Cluster::started(3);
-    let leader = cluster.leader();
-    let follower = cluster.follower();
-    cluster.propose(follower, 1).expect("the way to the leader is open");
-    cluster.kill(leader);
-    let handle = cluster.handle(follower);
-    // The follower may still forward to the dead leader. Commands that were sent to it have an
-    // unknown outcome, and all others go to the next leader.
-    let outcomes = cluster.block_on(async {
-        let mut outcomes = Vec::new();
-        for _ in 0..20 {
-            outcomes.push(handle.propose(number_command(1)).await);
-        }
-        outcomes
-    });
-    let unknown = outcomes.iter().filter(|o| matches!(o, Err(ProposeError::Unknown(_)))).count();
-    let applied = outcomes.iter().filter(|outcome| outcome.is_ok()).count();
-    assert_eq!(unknown + applied, 20, "{outcomes:?}");
-    assert!(applied >= 19, "one request at a time: {outcomes:?}");
-    let last = outcomes.into_iter().rev().find_map(Result::ok).expect("there are some");
-    let sum = number_in(&last.response);
-    assert_eq!(sum, 1 + applied as u64, "what the dead leader got, nobody else has");
+fn read_behind_a_waiting_batch_keeps_its_timeout() {
+    let cluster = Cluster::started(1);
+    assert_eq!(cluster.propose(1, 1), Ok(1));
+    let handle = cluster.handle(1);
+    let blocks_apply = handle.read_stale();
+    let soon = Duration::from_millis(50);
+    cluster.block_on(handle.propose_within(number_command(10), soon)).expect_err("it hangs");
+    let read = |how, timeout| cluster.block_on(handle.read_within(how, timeout)).map(drop);
+    wait_for("the batch", || read(Consistency::Stale, soon).err());
+    let all = [Consistency::Stale, Consistency::AtLeast(LogIndex(1)), Consistency::Linearizable];
+    assert_eq!(all.map(|how| read(how, soon)), [Err(ReadError::Timeout); 3]);
+    drop(blocks_apply);
+    assert_eq!(all.map(|how| read(how, PATIENCE)), [Ok(()); 3]);
 }
 
+/// A program uses a follower from a short-lived runtime, such as that of a thread or a command-line
+/// tool.
 #[test]
-fn the_status_tells_who_leads_and_who_is_reachable() {
-    let mut cluster = Cluster::started(3);
-    let leader = cluster.leader();
-    cluster.propose(leader, 1).expect("nothing is broken");
-    // A published status is slightly old, so the answer may arrive first.
-    let status = wait_for("all links, and everything everywhere", || {
-        let status = cluster.handle(leader).status();
-        let last = status.raft.last.index;
-        let connected = status.peers.iter().all(|peer| peer.connected);
-        let caught_up = status.raft.peers.iter().all(|peer| peer.match_index == last);
-        (connected && caught_up && status.raft.applied == last).then_some(status)
-    });
-    assert_eq!((status.cluster.as_str(), status.raft.id), ("test", id(leader)));
-    assert_eq!(status.peers.len(), 2);
-
-    let lost = cluster.follower();
-    let mut watch = cluster.handle(leader).watch_status();
-    cluster.kill(lost);
-    cluster.block_on(async {
-        let gone = watch.wait_for(|status| {
-            let link = status.peers.iter().find(|peer| peer.id == id(lost));
-            let progress = status.raft.peers.iter().find(|peer| peer.id == id(lost));
-            !link.is_some_and(|link| link.connected)
-                && !progress.is_some_and(|progress| progress.recently_active)
-        });
-        gone.await.expect("the node runs");
-    });
+fn a_follower_goes_on_forwarding_when_the_first_caller_is_gone() {
+    let cluster = Cluster::started(3);
+    let handle = cluster.handle(cluster.follower());
+    for _ in 0..3 {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+        let write = handle.propose_within(number_command(1), Duration::from_secs(20));
+        runtime.expect("a runtime").block_on(write).expect("nothing is broken");
+    }
 }

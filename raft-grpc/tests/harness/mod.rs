@@ -3,97 +3,27 @@
 #![allow(dead_code, unreachable_pub, reason = "every test file uses its part")]
 
 pub mod certificates;
+mod counter;
 pub mod logs;
 
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
 use raft_grpc::{
-    AppliedEntry, Capture, Consistency, Fatal, Joining, LogIndex, LogPosition, NodeConfig, NodeId,
-    NodeTask, ProposeError, RaftHandle, RestoreError, RoleKind, StartError, StateMachine, Term,
+    Consistency, Fatal, NodeConfig, NodeId, NodeTask, ProposeError, RaftHandle, RoleKind,
+    StartError, StateMachine,
 };
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
 use tokio::sync::watch;
 
+pub(crate) use counter::{Counter, id, number_command, number_in};
+
 /// The time limit for anything in a test.
 pub const PATIENCE: Duration = Duration::from_secs(60);
-
-/// Adds numbers, and records their order in a digest.
-#[derive(Debug, Default)]
-pub struct Counter {
-    pub sum: u64,
-    pub commands: u64,
-    /// A digest of all commands and their order.
-    pub digest: u64,
-    pub last: LogPosition,
-    /// How many extra bytes the snapshots have.
-    pub padding: usize,
-    /// Blocks the restore of snapshots while it is locked.
-    pub gate: Arc<Mutex<()>>,
-}
-
-impl StateMachine for Counter {
-    /// Odd numbers, so that the driver and the apply thread both get commands.
-    fn is_quick(command: &[u8]) -> bool {
-        command.last().is_some_and(|last| last % 2 == 1)
-    }
-
-    fn apply(&mut self, entry: &AppliedEntry) -> Bytes {
-        let Ok(number) = <[u8; 8]>::try_from(&*entry.command) else {
-            return Bytes::from_static(b"not a number");
-        };
-        let number = u64::from_be_bytes(number);
-        assert!(entry.position > self.last, "entries come in order");
-        self.last = entry.position;
-        self.sum += number;
-        self.commands += 1;
-        let mixed = self.digest.rotate_left(7) ^ number ^ entry.timestamp.0;
-        self.digest = mixed.wrapping_mul(0x9E37_79B9_7F4A_7C15);
-        number_command(self.sum)
-    }
-
-    fn snapshot(&self) -> Capture {
-        let Self { sum, commands, digest, last, padding, gate: _ } = self;
-        let numbers = [*sum, *commands, *digest, last.term.0, last.index.0];
-        let padding = vec![7; *padding];
-        Capture::new(move |to| {
-            numbers.iter().try_for_each(|number| to.write_all(&number.to_be_bytes()))?;
-            to.write_all(&padding)
-        })
-    }
-
-    fn restore(&self, snapshot: &mut dyn std::io::Read) -> Result<Self, RestoreError> {
-        drop(self.gate.lock());
-        let mut number = || {
-            let mut bytes = [0; 8];
-            snapshot.read_exact(&mut bytes).map(|()| u64::from_be_bytes(bytes))
-        };
-        let (sum, commands, digest) = (number()?, number()?, number()?);
-        let last = LogPosition::new(Term(number()?), LogIndex(number()?));
-        let mut padding = Vec::new();
-        snapshot.read_to_end(&mut padding)?;
-        let (padding, gate) = (padding.len(), Arc::clone(&self.gate));
-        Ok(Self { sum, commands, digest, last, padding, gate })
-    }
-}
-
-/// The command that adds `number`. The counter's response has the same format.
-pub fn number_command(number: u64) -> Bytes {
-    Bytes::copy_from_slice(&number.to_be_bytes())
-}
-
-pub fn number_in(response: &Bytes) -> u64 {
-    u64::from_be_bytes(response[..].try_into().expect("the counter answers with a number"))
-}
-
-pub fn id(number: usize) -> NodeId {
-    NodeId::new(number as u64).expect("ids begin at 1")
-}
 
 /// An address that no other program uses: on Linux the whole of 127/8 is this machine. On other
 /// systems all nodes share one address, and another program may take the port.
@@ -161,10 +91,6 @@ impl<S: StateMachine> Drop for Running<S> {
 pub struct Cluster {
     pub dir: TempDir,
     pub configs: Vec<NodeConfig>,
-    /// How many extra bytes the snapshots have, for nodes that start from now on.
-    pub padding: usize,
-    /// Blocks the restore of snapshots on all nodes while it is locked.
-    pub gate: Arc<Mutex<()>>,
     nodes: Vec<Option<Running<Counter>>>,
     runtime: Runtime,
 }
@@ -193,8 +119,6 @@ impl Cluster {
         Self {
             dir,
             configs,
-            padding: 0,
-            gate: Arc::default(),
             nodes: (0..size).map(|_| None).collect(),
             runtime: runtime.expect("a runtime"),
         }
@@ -216,9 +140,7 @@ impl Cluster {
 
     pub fn start(&mut self, number: usize) {
         let config = self.configs[number - 1].clone();
-        let (padding, gate) = (self.padding, Arc::clone(&self.gate));
-        let machine = Counter { padding, gate, ..Counter::default() };
-        let node = Running::start(config, machine).expect("the node starts");
+        let node = Running::start(config, Counter::default()).expect("the node starts");
         self.nodes[number - 1] = Some(node);
     }
 
@@ -284,12 +206,6 @@ impl Cluster {
                 && status.commit.min(status.durable) >= status.membership_index
         };
         wait_for("the cluster's id", || self.running().into_iter().all(is_named).then_some(()));
-    }
-
-    /// Waits until an empty node waits to be added, for this reason.
-    pub fn until_joining(&self, number: usize, why: Joining) {
-        let waits = || (self.handle(number).status().joining == Some(why)).then_some(());
-        wait_for("a node to wait for its addition", waits);
     }
 
     /// A running node that does not lead.

@@ -1,0 +1,57 @@
+//! A host of several groups on a machine.
+
+use std::rc::{Rc, Weak};
+
+use raft_grpc::{GroupId, Host, SharedDiskStats, StartError};
+use raft_testkit::{Machine, Task};
+use tokio::sync::{Notify, oneshot};
+
+use super::{Cluster, Counter, Node, finish, wait_for};
+
+/// A running host. Its process owns it, because only there can it wait for its threads.
+pub(crate) struct Hosted {
+    machine: Machine,
+    host: Weak<Host>,
+    stop: Rc<Notify>,
+    life: Task<()>,
+}
+
+impl Hosted {
+    pub(crate) fn start(cluster: &Cluster, number: usize) -> Self {
+        let (machine, config) =
+            (cluster.machine(number).clone(), cluster.configs[number - 1].clone());
+        let (stop, (started, mut host)) = (Rc::new(Notify::new()), oneshot::channel());
+        let stopped = Rc::clone(&stop);
+        let life = machine.spawn(async move {
+            let host = Rc::new(Host::start(config).await.expect("the host starts"));
+            let _ = started.send(Rc::downgrade(&host));
+            stopped.notified().await;
+            Rc::into_inner(host).expect("no group is starting").shutdown().await;
+        });
+        Self { machine, host: wait_for("a host to start", || host.try_recv().ok()), stop, life }
+    }
+
+    pub(crate) fn try_run(&self, group: u64) -> Result<Node, StartError> {
+        let host = self.host.upgrade().expect("it runs");
+        let start = async move { host.start_group(GroupId(group), Counter::default()).await };
+        finish(self.machine.spawn(start)).map(|started| Node::new(&self.machine, started))
+    }
+
+    pub(crate) fn run(&self, group: u64) -> Node {
+        self.try_run(group).expect("the group starts")
+    }
+
+    pub(crate) fn disk_stats(&self) -> SharedDiskStats {
+        self.host.upgrade().expect("it runs").disk_stats()
+    }
+
+    pub(crate) fn stop(self) {
+        self.stop.notify_one();
+        finish(self.life);
+        self.machine.kill();
+    }
+
+    pub(crate) fn kill(self) {
+        self.machine.kill();
+    }
+}

@@ -1,0 +1,94 @@
+//! Clusters of counters in a simulated world.
+//!
+//! A test is a coroutine, so it reads like a script: each call that waits lets virtual time pass.
+
+mod cluster;
+#[path = "../../../../raft-grpc/tests/harness/counter.rs"]
+mod counter;
+mod host;
+mod node;
+
+use std::cell::RefCell;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use futures_util::FutureExt as _;
+use generator::Gn;
+use raft_testkit::{Task, World};
+
+pub(crate) use cluster::{Cluster, name};
+pub(crate) use counter::{Counter, id, number_command, number_in};
+pub(crate) use host::Hosted;
+pub(crate) use node::Node;
+
+/// The limit of virtual time for anything in a test.
+pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
+
+/// As much as `std` gives a thread, in words.
+const STACK_WORDS: usize = (2 << 20) / size_of::<usize>();
+
+thread_local! {
+    static WORLD: RefCell<Option<World>> = const { RefCell::new(None) };
+}
+
+/// Runs a test in a new world.
+pub(crate) fn simulate(test: impl FnOnce() + Send + 'static) {
+    struct Leave;
+    impl Drop for Leave {
+        fn drop(&mut self) {
+            WORLD.take();
+        }
+    }
+    let seed = std::env::var("SEED").map_or(1, |seed| seed.parse().expect("SEED is a number"));
+    World::run(seed, async |world| {
+        WORLD.set(Some(world.clone()));
+        let _leave = Leave;
+        let sleeps = Gn::<()>::new_opt(STACK_WORDS, || {
+            test();
+            Duration::ZERO
+        });
+        for time in sleeps {
+            world.sleep(time).await;
+        }
+    });
+}
+
+pub(crate) fn world() -> World {
+    WORLD.with_borrow(Clone::clone).expect("the test is in `simulate`")
+}
+
+/// Lets time pass until `look` returns a value.
+#[track_caller]
+pub(crate) fn wait_for<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
+    let deadline = world().now() + 2 * PATIENCE;
+    loop {
+        if let Some(found) = look() {
+            return found;
+        }
+        assert!(world().now() < deadline, "waited too long for {what}");
+        #[expect(deprecated, reason = "the scoped form cannot yield from a nested call")]
+        generator::yield_with(Duration::from_millis(2));
+    }
+}
+
+/// Lets time pass until the condition holds.
+#[track_caller]
+pub(crate) fn until(what: &str, mut holds: impl FnMut() -> bool) {
+    wait_for(what, || holds().then_some(()));
+}
+
+/// The result of a task.
+#[track_caller]
+pub(crate) fn finish<T>(mut task: Task<T>) -> T {
+    wait_for("a task", || (&mut task).now_or_never()).expect("it neither panics nor is killed")
+}
+
+/// The address of a new machine.
+pub(crate) fn address() -> SocketAddr {
+    SocketAddr::new(world().unused_address(), 7000)
+}
+
+/// The number of log lines that contain all of these parts.
+pub(crate) fn lines_with(parts: &[&str]) -> usize {
+    world().trace().lines().filter(|line| parts.iter().all(|part| line.contains(part))).count()
+}

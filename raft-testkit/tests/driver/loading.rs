@@ -1,0 +1,73 @@
+//! A node that is still restoring a snapshot has the whole log and could win an election, but could
+//! not answer requests: another node must lead until it is ready.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use raft_grpc::{Lag, LogIndex, OrderError};
+
+use crate::harness::{Cluster, id, simulate, until, world};
+
+/// Longer than an election after the loss of a leader, and much shorter than waiting for a node
+/// that never gets ready.
+const SOON: Duration = Duration::from_secs(5);
+
+/// Runs `during` with the leader, a follower, and a node that cannot restore its snapshot before
+/// `during` returns.
+fn while_one_loads(during: impl FnOnce(&mut Cluster, [usize; 3])) -> Cluster {
+    let mut cluster = Cluster::forgetful(3).start_all();
+    cluster.node(1).count(100);
+    let loading = cluster.follower();
+    cluster.kill(loading);
+    let leader = cluster.leader();
+    cluster.node(leader).count(1_000);
+    until("the leader to let go of what is missed", || cluster.base(leader) > LogIndex(600));
+    let gate = Arc::clone(&cluster.gate);
+    let closed = gate.lock().expect("nobody panicked");
+    cluster.start(loading);
+    until("the snapshot to be there", || !cluster.node(loading).status().raft.loaded);
+    during(&mut cluster, [leader, 6 - leader - loading, loading]);
+    drop(closed);
+    cluster
+}
+
+#[test]
+fn leadership_goes_to_a_node_that_loads_only_when_its_state_is_there() {
+    simulate(|| {
+        let cluster = while_one_loads(|cluster, [leader, _, loading]| {
+            let soon = Duration::from_millis(300);
+            let refused = cluster.node(leader).within(soon).transfer_leadership(id(loading));
+            let is_loading =
+                |lag: &Lag| matches!(lag, Lag::Loading { applied, commit } if applied < commit);
+            assert!(
+                matches!(&refused, Err(OrderError::NotCaughtUp { id: of, lag }) if *of == id(loading) && is_loading(lag)),
+                "{refused:?}"
+            );
+            // The refused transfer delayed no requests.
+            assert_eq!(cluster.propose(leader, 1), Ok(1_101));
+        });
+        let (at, loaded) = (cluster.leader(), cluster.follower());
+        let leads = cluster.node(at).transfer_leadership(id(loaded));
+        assert_eq!(leads, Ok(id(loaded)));
+        assert_eq!(cluster.agreed_state(), (1_101, 1_101));
+    });
+}
+
+#[test]
+fn a_leader_that_stops_or_dies_is_followed_by_a_node_that_is_ready() {
+    for dies in [false, true] {
+        simulate(move || {
+            let cluster = while_one_loads(|cluster, [leader, ready, _]| {
+                let ended = world().now();
+                if !dies {
+                    cluster.node(leader).shutdown();
+                }
+                cluster.kill(leader);
+                assert_eq!(cluster.propose(ready, 1), Ok(1_101));
+                assert!(world().now() - ended < SOON);
+                assert_eq!(cluster.leader(), ready);
+            });
+            assert_eq!(cluster.agreed_state(), (1_101, 1_101));
+        });
+    }
+}

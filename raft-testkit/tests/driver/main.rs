@@ -1,0 +1,14 @@
+//! Tests of the driver of `raft-grpc` on virtual time. `SEED=7` runs them in another world.
+
+mod damage;
+mod failover;
+mod groups;
+mod harness;
+mod loading;
+mod members;
+mod network;
+mod removal;
+mod safety;
+mod shutdown;
+mod snapshots;
+mod stalls;

@@ -1,0 +1,277 @@
+//! Membership changes while the cluster serves requests.
+
+use std::time::Duration;
+
+use raft_grpc::{
+    Consistency, Joining, Lag, LogIndex, NotApplied, OrderError, ReadError, RoleKind,
+    TransferRefusal,
+};
+
+use crate::harness::{Cluster, Node, id, lines_with, simulate, until, wait_for, world};
+
+/// A cluster of three, and the configuration of a fourth node that can join it.
+fn three_and_one() -> Cluster {
+    let mut cluster = Cluster::started(3);
+    cluster.add_joining(4);
+    cluster
+}
+
+/// The same with the fourth node as a learner, after one command.
+fn three_and_a_learner() -> Cluster {
+    let mut cluster = three_and_one();
+    cluster.propose(1, 1).expect("nothing is broken");
+    let there = cluster.address(4);
+    cluster.start(4);
+    cluster.leading().add_member(id(4), &there).expect("it is added");
+    cluster
+}
+
+fn voters(cluster: &Cluster) -> Vec<u64> {
+    let membership = cluster.leading().status().raft.membership;
+    membership.voters().iter().map(|id| id.get()).collect()
+}
+
+#[test]
+fn a_node_joins_catches_up_votes_and_another_one_goes() {
+    simulate(|| {
+        let mut cluster = three_and_one();
+        for _ in 0..100 {
+            cluster.propose(1, 1).expect("nothing is broken");
+        }
+        let there = cluster.address(4);
+        cluster.leading().add_member(id(4), &there).expect("it is added");
+        cluster.leading().add_member(id(4), &there).expect("adding it again changes nothing");
+        cluster.start(4);
+        cluster.leading().promote(id(4)).expect("it is promoted");
+        cluster.leading().promote(id(4)).expect("promoting it again changes nothing");
+        assert_eq!(voters(&cluster), [1, 2, 3, 4]);
+        cluster.leading().remove_member(id(1)).expect("it is removed");
+        cluster.kill(1);
+        assert_eq!(voters(&cluster), [2, 3, 4]);
+        cluster.leading().remove_member(id(1)).expect("removing it again changes nothing");
+        // Two of three voters are needed, so the new node must vote and store entries.
+        cluster.kill(2);
+        assert_eq!(cluster.propose(4, 1), Ok(101));
+        assert_eq!(cluster.agreed_state(), (101, 101));
+    });
+}
+
+#[test]
+fn all_voters_are_replaced_in_one_change() {
+    simulate(|| {
+        let mut cluster = three_and_a_learner();
+        let set = |at: Node| at.call(async |it, time| it.set_voters(&[2, 4].map(id), time).await);
+        set(cluster.leading()).expect("the new voter has caught up");
+        cluster.kill(1);
+        cluster.kill(3);
+        assert_eq!(voters(&cluster), [2, 4]);
+        set(cluster.leading()).expect("again, it changes nothing");
+        assert_eq!(cluster.propose(4, 1), Ok(2));
+    });
+}
+
+#[test]
+fn whoever_starts_again_finds_the_others_where_they_are_now() {
+    simulate(|| {
+        let mut cluster = three_and_a_learner();
+        cluster.leading().promote(id(4)).expect("it is promoted");
+        for number in [1, 2] {
+            cluster.leading().remove_member(id(number)).expect("it is removed");
+            cluster.kill(number);
+        }
+        assert_eq!(voters(&cluster), [3, 4]);
+        // Node 3's list of peers lacks node 4, and node 4's list has node 3 and the removed nodes.
+        cluster.kill(3);
+        cluster.kill(4);
+        cluster.start(3);
+        cluster.start(4);
+        assert_eq!(cluster.propose(3, 1), Ok(2));
+        // A node that has moved sends its new address to the others.
+        cluster.kill(4);
+        let listen = cluster.relocate(4);
+        cluster.configs[3].advertise = Some(listen.to_string());
+        cluster.start(4);
+        assert_eq!(cluster.propose(4, 1), Ok(3));
+        assert_eq!(cluster.node(3).handle.addresses()[&id(4)].0, listen.to_string());
+    });
+}
+
+#[test]
+fn every_order_can_be_given_at_a_follower() {
+    simulate(|| {
+        let mut cluster = three_and_one();
+        cluster.propose(1, 1).expect("nothing is broken");
+        let there = cluster.address(4);
+        let leader = cluster.leader();
+        let others: Vec<usize> = (1..=3).filter(|&number| number != leader).collect();
+        let (at, other) = (cluster.node(others[0]), id(others[1]));
+        cluster.start(4);
+        at.call(async move |at, time| at.add_member_with_note(id(4), &there, "a note", time).await)
+            .expect("it is added");
+        until("all to hear of it", || {
+            (1..=3).all(|number| cluster.node(number).handle.addresses().contains_key(&id(4)))
+        });
+        at.promote(id(4)).expect("it is promoted");
+        assert_eq!(voters(&cluster), [1, 2, 3, 4]);
+        let leads = at.transfer_leadership(other);
+        assert_eq!(leads, Ok(other));
+        let leads = at.transfer_leadership(other);
+        assert_eq!(leads, Ok(other), "it leads already");
+        // The old leader forwards requests like any other node, even requests about the new leader.
+        let at = cluster.node(leader);
+        at.remove_member(other).expect("it is removed");
+        cluster.kill(others[1]);
+        assert_eq!(cluster.propose(4, 1), Ok(2));
+    });
+}
+
+#[test]
+fn a_follower_tells_the_leaders_reasons() {
+    simulate(|| {
+        let cluster = Cluster::started(3);
+        cluster.propose(1, 1).expect("nothing is broken");
+        let soon = Duration::from_millis(300);
+        for number in [cluster.leader(), cluster.follower()] {
+            let at = cluster.node(number);
+            let refused = at.within(soon).promote(id(9));
+            assert_eq!(refused, Err(OrderError::NotAMember(id(9))));
+            let refused = at.within(soon).transfer_leadership(id(9));
+            assert_eq!(refused, Err(OrderError::Transfer(TransferRefusal::NotAVoter)));
+            let refused = at.within(soon).add_member(id(9), "no port");
+            assert_eq!(refused, Err(OrderError::BadAddress("no port".into())));
+            assert_eq!(at.within(soon).remove_member(id(9)), Ok(()), "it is none");
+        }
+        assert_eq!(voters(&cluster), [1, 2, 3]);
+    });
+}
+
+#[test]
+fn without_a_leader_an_order_ends_when_its_time_is_up() {
+    simulate(|| {
+        let mut cluster = Cluster::new(3);
+        cluster.start(1);
+        let at = cluster.node(1);
+        let refused = at.within(Duration::from_millis(300)).remove_member(id(2));
+        assert_eq!(refused, Err(OrderError::NotLeader { leader: None }));
+    });
+}
+
+/// This must hold even if the promotion follows at once: the current status of the learner counts,
+/// not the last published one.
+#[test]
+fn a_learner_that_has_not_caught_up_is_not_promoted() {
+    simulate(|| {
+        let cluster = three_and_one();
+        cluster.propose(1, 1).expect("nothing is broken");
+        let there = cluster.address(4);
+        let at = cluster.leading();
+        at.add_member(id(4), &there).expect("it is added");
+        let ends = at.within(Duration::from_millis(300)).promote(id(4));
+        assert_eq!(ends, Err(OrderError::NotCaughtUp { id: id(4), lag: Lag::Silent }));
+        assert_eq!(voters(&cluster), [1, 2, 3]);
+    });
+}
+
+#[test]
+fn leadership_goes_where_it_is_told_to_go() {
+    simulate(|| {
+        let cluster = Cluster::started(3);
+        cluster.propose(1, 1).expect("nothing is broken");
+        let to = cluster.follower();
+        let leads = cluster.leading().transfer_leadership(id(to));
+        assert_eq!(leads, Ok(id(to)));
+        assert_eq!(cluster.leader(), to);
+        let again = cluster.leading().transfer_leadership(id(to));
+        assert_eq!(again, Ok(id(to)), "it leads already");
+        assert_eq!(cluster.propose(2, 1), Ok(2));
+    });
+}
+
+#[test]
+fn a_snapshot_is_cut_when_asked_for() {
+    simulate(|| {
+        let mut cluster = Cluster::started(3);
+        for _ in 0..10 {
+            cluster.propose(1, 1).expect("nothing is broken");
+        }
+        cluster.agreed_state();
+        let handle = cluster.node(2);
+        let snapshot = handle
+            .call(async |node, timeout| node.snapshot(timeout).await)
+            .expect("there is something to keep");
+        let told = || handle.status().raft.snapshot.filter(|held| *held == snapshot).map(drop);
+        wait_for("the status to tell of the snapshot", told);
+        cluster.kill(2);
+        cluster.start(2);
+        let applied = cluster.node(2).query(Consistency::Stale, |it| it.applied().index);
+        assert!(applied.expect("it runs") >= snapshot.position.index);
+        assert_eq!(cluster.node(2).status().raft.role, RoleKind::Follower);
+        assert_eq!(cluster.propose(2, 1), Ok(11));
+    });
+}
+
+#[test]
+fn a_voter_that_lost_its_directory_is_not_let_in_until_it_is_added_anew() {
+    simulate(|| {
+        let mut cluster = Cluster::started(3);
+        cluster.propose(1, 1).expect("nothing is broken");
+        cluster.until_named();
+        let wiped = cluster.follower();
+        cluster.kill(wiped);
+        let at = cluster.leading();
+        cluster.machine(wiped).wipe();
+        let there = cluster.address(wiped);
+        cluster.start(wiped);
+        cluster.until_joining(wiped, Joining::Replacement);
+        let number = id(wiped);
+        let refused = Err(OrderError::LostDirectory(number));
+        assert_eq!(at.add_member(number, &there), refused);
+        assert_eq!(at.promote(number), refused);
+        assert!(lines_with(&["refused a peer", "came back with another data directory"]) > 0);
+        at.remove_member(number).expect("it is removed");
+        at.add_member(number, &there).expect("it is added");
+        at.promote(number).expect("it is promoted");
+        assert_eq!(cluster.propose(wiped, 1), Ok(2));
+        assert_eq!(cluster.agreed_state(), (2, 2));
+    });
+}
+
+#[test]
+fn a_node_that_was_removed_says_so_at_once() {
+    simulate(|| {
+        let mut cluster = Cluster::started(3);
+        cluster.propose(1, 1).expect("nothing is broken");
+        let remove = |cluster: &Cluster, gone| {
+            cluster.leading().remove_member(id(gone)).expect("it is removed")
+        };
+        cluster.until_named();
+        // A node that was down learns of its removal when the others refuse it.
+        let away = cluster.follower();
+        cluster.kill(away);
+        remove(&cluster, away);
+        cluster.start(away);
+        says_that_it_was_removed(&cluster, away);
+        cluster.kill(away);
+        // A running node has its removal in its log.
+        let gone = cluster.follower();
+        remove(&cluster, gone);
+        let read = || cluster.node(gone).read(Consistency::Linearizable).err();
+        assert_eq!(wait_for("an error", read), ReadError::NotAMember);
+        says_that_it_was_removed(&cluster, gone);
+    });
+}
+
+fn says_that_it_was_removed(cluster: &Cluster, number: usize) {
+    let at = cluster.node(number);
+    let refuses = || {
+        let proposed = at.propose(1);
+        let read = at.read(Consistency::Linearizable);
+        let later = at.read(Consistency::AtLeast(LogIndex(99)));
+        let both = [read.err(), later.err()] == [Some(ReadError::NotAMember); 2];
+        (both && proposed == Err(NotApplied::NotAMember.into())).then_some(())
+    };
+    wait_for("it to know", refuses);
+    let begin = world().now();
+    refuses().expect("it stays so");
+    assert!(world().now() - begin < Duration::from_secs(2), "it waits for a leader");
+}

@@ -1,0 +1,103 @@
+//! Members that restart after the membership has changed, and machines that return after they were
+//! replaced.
+
+use raft_grpc::{OrderError, RoleKind};
+
+use super::{join, sum, was_refused};
+use crate::harness::{Cluster, address, id, simulate, until};
+
+/// Node 1 lacks acknowledged writes. It restarts, and so does the machine that was node 3 once.
+#[test]
+fn replaced_node_that_returns_elects_nobody() {
+    simulate(|| {
+        let mut cluster = Cluster::started(3);
+        cluster.node(1).count(5);
+        cluster.until_named();
+        cluster.kill(3);
+        cluster.leading().remove_member(id(3)).expect("a majority runs");
+        let new = join(&mut cluster, 3);
+        cluster.node(1).count(5);
+        cluster.until_named();
+        cluster.kill(1);
+        assert_eq!(sum(&cluster, 2), 10);
+        cluster.node(2).count(20);
+        cluster.kill(2);
+        cluster.kill(new);
+        cluster.start(1);
+        cluster.start(3);
+        until("the returned machine to be refused", || {
+            assert_ne!(cluster.node(1).status().raft.role, RoleKind::Leader);
+            was_refused(&cluster.configs[2], &cluster.configs[0])
+        });
+        cluster.start(2);
+        assert_eq!(sum(&cluster, 2), 30, "all acknowledged writes");
+    });
+}
+
+/// Node 2 is down while node 4 takes the place of node 3. Then node 1 dies, and node 4 restarts.
+#[test]
+fn restarted_newcomer_and_member_that_was_away_elect_a_leader() {
+    simulate(|| {
+        let mut cluster = Cluster::started(3);
+        cluster.node(1).count(5);
+        cluster.until_named();
+        cluster.kill(2);
+        sum(&cluster, 1);
+        join(&mut cluster, 4);
+        cluster.leading().remove_member(id(3)).expect("a majority runs");
+        cluster.kill(3);
+        cluster.until_named();
+        cluster.kill(1);
+        cluster.kill(4);
+        cluster.start(4);
+        cluster.start(2);
+        assert_eq!(sum(&cluster, 2), 5);
+    });
+}
+
+/// Node 1 is away while node 3 is replaced. It returns together with the old machine, which announces
+/// its address later than the new one has.
+#[test]
+fn returned_machine_does_not_keep_its_successor_from_a_member_that_was_away() {
+    simulate(|| {
+        let mut cluster =
+            Cluster::new(5).with(|it| it.advertise = Some(it.listen.to_string())).start_all();
+        cluster.node(1).count(10);
+        cluster.until_named();
+        [1, 3].into_iter().for_each(|number| cluster.kill(number));
+        cluster.leading().remove_member(id(3)).expect("a majority runs");
+        let new = join(&mut cluster, 3);
+        cluster.node(2).count(10);
+        cluster.agreed_state();
+        [2, 4, 5, new].into_iter().for_each(|number| cluster.kill(number));
+        [1, 3].into_iter().for_each(|number| cluster.start(number));
+        until("the two to meet", || cluster.node(1).status().peers.iter().any(|it| it.connected));
+        [new, 2].into_iter().for_each(|number| cluster.start(number));
+        assert_eq!(sum(&cluster, 1), 20);
+    });
+}
+
+#[test]
+fn add_member_says_yes_only_for_the_member() {
+    simulate(|| {
+        let mut cluster = Cluster::started(3);
+        cluster.node(1).count(1);
+        let via = cluster.node(1);
+        cluster.until_named();
+        for number in 1..=3 {
+            let mut other = cluster.configs[number - 1].clone();
+            let known = other.listen;
+            (other.listen, other.join) = (address(), true);
+            let there = other.listen.to_string();
+            cluster.add(other);
+            let add = |there: &str| via.add_member(id(number), there);
+            let refused = Err(OrderError::LostDirectory(id(number)));
+            assert_eq!(add(&there), refused, "nobody is there");
+            cluster.start(3 + number);
+            assert_eq!(add(&there), refused, "another node is there");
+            cluster.kill(3 + number);
+            let alias = format!("{}:0{}", known.ip(), known.port());
+            assert_eq!([&known.to_string(), &alias].map(|it| add(it)), [Ok(()), Ok(())]);
+        }
+    });
+}

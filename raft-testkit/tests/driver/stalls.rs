@@ -1,0 +1,102 @@
+//! Leaders that are half alive: their heartbeats arrive, but they make no progress.
+
+use std::time::Duration;
+
+use raft_grpc::{NotApplied, Stall, Term};
+use raft_testkit::Link;
+
+use crate::harness::{Cluster, Node, finish, id, lines_with, simulate, until, world};
+
+fn term(cluster: &Cluster, number: usize) -> Term {
+    cluster.node(number).status().raft.term
+}
+
+#[test]
+fn leader_whose_large_packets_are_lost_steps_down_and_names_the_links() {
+    simulate(|| {
+        let cluster = Cluster::started(3);
+        assert_eq!(cluster.propose(1, 1), Ok(1));
+        let old = cluster.leader();
+        cluster.set_links(Link::with_mtu(1450), |from, _| from == old);
+        let handle = cluster.node(old);
+        let outcome = finish(handle.submit(vec![0; 100_000].into()));
+        assert_eq!(outcome.err(), Some(NotApplied::Superseded.into()));
+        assert_eq!(cluster.propose(cluster.successor(old), 1), Ok(2));
+        assert!(handle.status().peers.iter().all(|link| link.connected && link.stalled));
+        assert!(lines_with(&["makes no progress", "check the MTU"]) > 0);
+    });
+}
+
+#[test]
+fn leader_that_cannot_be_replaced_stays_and_reports_its_stall() {
+    simulate(|| {
+        let mut cluster = Cluster::started(3);
+        assert_eq!(cluster.propose(1, 1), Ok(1));
+        let leader = cluster.leader();
+        cluster.kill(cluster.follower());
+        cluster.set_links(Link::with_mtu(1450), |_, _| true);
+        let (handle, before) = (cluster.node(leader), term(&cluster, leader));
+        let large = handle.submit(vec![0; 100_000].into());
+        until("the stall", || handle.status().stall == Some(Stall::Replication));
+        world().heal();
+        finish(large).expect("it heals");
+        until("the end of the stall", || handle.status().stall.is_none());
+        assert_eq!(term(&cluster, leader), before);
+    });
+}
+
+#[test]
+fn entry_that_takes_seconds_on_slow_links_causes_no_election() {
+    simulate(|| {
+        let cluster = Cluster::started(3);
+        assert_eq!(cluster.propose(1, 1), Ok(1));
+        let leader = cluster.leader();
+        let before = term(&cluster, leader);
+        // A full window is on its way for 200 ms, and heartbeats queue behind it.
+        cluster.set_links(Link::throttled(320_000), |_, _| true);
+        finish(cluster.node(leader).submit(vec![0; 1 << 20].into())).expect("it is slow");
+        assert_eq!(term(&cluster, leader), before);
+    });
+}
+
+#[test]
+fn leader_whose_state_machine_hangs_hands_over() {
+    simulate(|| {
+        let cluster = Cluster::started(3);
+        assert_eq!(cluster.propose(1, 1), Ok(1));
+        let old = cluster.leader();
+        let handle = cluster.node(old);
+        let blocks_apply = handle.block_apply();
+        let soon = Duration::from_millis(200);
+        handle.within(soon).propose(10).expect_err("it hangs");
+        let new = cluster.successor(old);
+        assert_eq!(cluster.propose(new, 100), Ok(111));
+        assert_eq!(
+            (handle.status().stall, handle.handle.leader()),
+            (Some(Stall::Apply), Some(id(new)))
+        );
+        drop(blocks_apply);
+        assert_eq!(cluster.agreed_state(), (111, 3));
+    });
+}
+
+#[test]
+fn entry_that_is_slow_on_every_node_is_reported_and_causes_no_election() {
+    simulate(|| {
+        let cluster = Cluster::started(3);
+        assert_eq!(cluster.propose(1, 1), Ok(1));
+        assert_eq!(cluster.agreed_state(), (1, 1));
+        let leader = cluster.leader();
+        let before = term(&cluster, leader);
+        let handles = [1, 2, 3].map(|number| cluster.node(number));
+        let block_apply = handles.each_ref().map(Node::block_apply);
+        let soon = Duration::from_millis(200);
+        handles[leader - 1].within(soon).propose(10).expect_err("it hangs");
+        for handle in &handles {
+            until("the stall", || handle.status().stall == Some(Stall::Apply));
+        }
+        drop(block_apply);
+        assert_eq!(cluster.agreed_state(), (11, 2));
+        assert_eq!(term(&cluster, leader), before);
+    });
+}
