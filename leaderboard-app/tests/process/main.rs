@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking, its helpers too")]
 
 mod alone;
+mod embedded;
 mod files;
 mod operate;
 mod private;
