@@ -1,5 +1,6 @@
 #![doc = include_str!("../README.md")]
 
+mod cluster;
 mod disk;
 mod fabric;
 mod machine;
@@ -9,6 +10,7 @@ mod threads;
 mod trace;
 mod world;
 
+pub use cluster::{Boot, Client, Observed, SimCluster};
 pub use fabric::Link;
 pub use machine::{Machine, Task};
 pub use sockets::Dns;

@@ -6,6 +6,10 @@ use raft_state_machine::AppliedEntry;
 use super::{LogPosition, RestoreError, StateMachine, Timestamp};
 
 /// A state machine of `raft-grpc` in the simulator.
+///
+/// This is not the driver: a batch has one command, a capture is written at once, and
+/// [`sync`](raft_state_machine::StateMachine::sync) is never called. `SimCluster` of the crate
+/// `raft-testkit` runs the real driver, and finds the bugs that depend on these.
 #[derive(Clone, Debug)]
 pub struct NodeMachine<S> {
     state: S,

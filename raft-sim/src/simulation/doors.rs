@@ -1,6 +1,6 @@
-//! The handshake, the addresses and the connections between nodes, as a transport has them: the
-//! shipping code, over simulated links. A refused node cannot send anything to the node that
-//! refused it.
+//! The rules of `raft-core` for admission, addresses and founding, between simulated nodes. A
+//! refused node cannot send anything to the node that refused it. The handshake of `raft-grpc`,
+//! which applies these rules, does not run here but in `raft-testkit`.
 //!
 //! Messages of senders that do not exist pass, because they must be harmless even so.
 

@@ -1,0 +1,291 @@
+//! A user's state machine under the real driver, on the machines of a [`World`].
+
+mod node;
+mod observed;
+mod oracle;
+mod random_run;
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::fmt;
+use std::rc::Rc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use raft_grpc::{
+    Applied, Consistency, NodeConfig, NodeId, NodeStatus, NotApplied, OrderError, PeerSecurity,
+    ProposeError, RaftHandle, ReadError, RoleKind, StateMachine, Unknown,
+};
+
+use crate::{Machine, World};
+pub use node::Boot;
+use node::{Factory, Node};
+use observed::Journal;
+pub use observed::Observed;
+pub use random_run::Client;
+
+/// How long a test waits for what a healthy cluster does within seconds.
+const PATIENCE: Duration = Duration::from_secs(60);
+
+/// How long one try of a request takes at most, if it is tried again.
+const TRY_TIME: Duration = Duration::from_secs(2);
+
+const PORT: u16 = 7081;
+
+type Configure = dyn Fn(&mut NodeConfig);
+
+/// A cluster of real nodes with your state machine, each on a [`Machine`] of a [`World`].
+///
+/// Methods panic if they get an id that the cluster has never had.
+pub struct SimCluster<S: StateMachine> {
+    world: World,
+    /// Also the removed ones.
+    nodes: RefCell<BTreeMap<NodeId, Rc<Node<S>>>>,
+    members: RefCell<Vec<NodeId>>,
+    factory: Factory<S>,
+    configure: Box<Configure>,
+    journal: Journal,
+}
+
+impl<S: StateMachine> SimCluster<S> {
+    /// Starts the nodes 1 to `size`. `make` opens the state machine at each start of a node. Log
+    /// segments are small, and a snapshot is due after about twenty short commands.
+    ///
+    /// # Panics
+    /// If `size` is zero.
+    pub fn start(world: &World, size: u64, make: impl FnMut(&Boot) -> S + 'static) -> Self {
+        Self::start_with(world, size, make, |_| {})
+    }
+
+    /// [`start`](Self::start) with changes to the settings of each node.
+    ///
+    /// # Panics
+    /// If `size` is zero.
+    pub fn start_with(
+        world: &World,
+        size: u64,
+        make: impl FnMut(&Boot) -> S + 'static,
+        configure: impl Fn(&mut NodeConfig) + 'static,
+    ) -> Self {
+        assert!(size > 0, "a cluster has at least one node");
+        let cluster = Self {
+            world: world.clone(),
+            nodes: RefCell::default(),
+            members: RefCell::new((1..=size).filter_map(NodeId::new).collect()),
+            factory: Rc::new(RefCell::new(make)),
+            configure: Box::new(configure),
+            journal: Journal::default(),
+        };
+        cluster.members().into_iter().for_each(|id| cluster.install(id, false));
+        cluster
+    }
+
+    fn install(&self, id: NodeId, join: bool) {
+        let address = |id| (id, format!("{id}:{PORT}"));
+        let peers = self.members().into_iter().chain([id]).map(address).collect();
+        let mut config = NodeConfig::new("sim", id, "data", ([0; 4], PORT).into(), peers);
+        (config.join, config.security) = (join, PeerSecurity::Plaintext);
+        (config.segment_bytes, config.trailing_bytes_max) = (32 << 10, 256);
+        (config.snapshot_after_bytes, config.snapshot_after_bytes_max) = (1 << 10, 1 << 10);
+        (self.configure)(&mut config);
+        let node = Node::new(self.world.machine(&id.to_string()), config);
+        node.boot(&self.factory, &self.journal, false);
+        self.nodes.borrow_mut().insert(id, Rc::new(node));
+    }
+
+    fn node(&self, id: NodeId) -> Rc<Node<S>> {
+        let node = self.nodes.borrow().get(&id).cloned();
+        node.unwrap_or_else(|| panic!("{id} is no node of this cluster"))
+    }
+
+    /// The ids of the members, in rising order.
+    #[must_use]
+    pub fn members(&self) -> Vec<NodeId> {
+        self.members.borrow().clone()
+    }
+
+    /// The machine of a node: to pause it, stall its threads, or fill and damage its disk.
+    #[must_use]
+    pub fn machine(&self, id: NodeId) -> Machine {
+        self.node(id).machine.clone()
+    }
+
+    /// The status of a node. `None` while it is down or starts.
+    #[must_use]
+    pub fn status(&self, id: NodeId) -> Option<NodeStatus> {
+        self.node(id).status()
+    }
+
+    /// The error with which a node has refused to start or has stopped, until it is restarted.
+    #[must_use]
+    pub fn failure(&self, id: NodeId) -> Option<String> {
+        self.node(id).failure()
+    }
+
+    /// Cuts the power of a node.
+    pub fn crash(&self, id: NodeId) {
+        tracing::info!("{id} loses its power");
+        self.machine(id).power_off();
+    }
+
+    /// Starts a node again. If its process still runs, that is killed first.
+    pub fn restart(&self, id: NodeId) {
+        tracing::info!("{id} is restarted");
+        let node = self.node(id);
+        node.boot(&self.factory, &self.journal, !node.machine.is_on());
+    }
+
+    /// Cuts the link between two nodes, in both directions.
+    pub fn cut(&self, a: NodeId, b: NodeId) {
+        tracing::info!("the link between {a} and {b} is cut");
+        self.world.cut(&self.machine(a), &self.machine(b));
+    }
+
+    /// Cuts the links between a node and all other members.
+    pub fn isolate(&self, id: NodeId) {
+        self.members().into_iter().filter(|&other| other != id).for_each(|it| self.cut(id, it));
+    }
+
+    /// Mends all links, ends pauses, stalls and slow syncs, and starts the members that are down,
+    /// except those with a [failure](Self::failure).
+    pub fn heal(&self) {
+        tracing::info!("all faults end");
+        self.world.heal();
+        for id in self.members() {
+            let node = self.node(id);
+            node.machine.resume();
+            node.machine.stall_threads(None);
+            node.machine.set_sync_time(None);
+            node.machine.power_off_after(u32::MAX);
+            if node.is_down() && node.failure().is_none() {
+                self.restart(id);
+            }
+        }
+    }
+
+    /// Waits for a leader that a majority follows.
+    ///
+    /// # Panics
+    /// If there is none within a minute.
+    pub async fn leader(&self) -> NodeId {
+        self.world.timeout(PATIENCE, self.world.until(|| self.find_leader().is_some())).await;
+        self.find_leader().unwrap_or_else(|| self.fail("no leader is elected"))
+    }
+
+    fn find_leader(&self) -> Option<NodeId> {
+        let nodes = self.nodes.borrow();
+        let status = |id| {
+            let node = nodes.get(&id).filter(|node| node.machine.is_running())?;
+            Some(node.status()?.raft)
+        };
+        self.members().into_iter().find(|&id| {
+            let Some(own) = status(id).filter(|it| it.role == RoleKind::Leader) else {
+                return false;
+            };
+            let follows = |other| status(other).is_some_and(|it| it.leader == Some(id));
+            own.membership.is_quorum(follows)
+        })
+    }
+
+    /// Runs `work` in the process of a node, once that has started. `None` if the node is down, or
+    /// ends first. The handle must not leave the process.
+    pub async fn call<T: 'static>(
+        &self,
+        id: NodeId,
+        work: impl AsyncFnOnce(RaftHandle<Observed<S>>) -> T + 'static,
+    ) -> Option<T> {
+        let node = self.node(id);
+        self.world.until(|| !node.is_starting()).await;
+        let handle = node.handle()?;
+        node.machine.spawn(work(handle)).await
+    }
+
+    /// Proposes a command at a node.
+    ///
+    /// # Errors
+    /// Those of [`RaftHandle::propose`]; `ShuttingDown` also if the node is down or crashes.
+    pub async fn propose(
+        &self,
+        id: NodeId,
+        command: impl Into<Bytes>,
+    ) -> Result<Applied, ProposeError> {
+        if self.node(id).is_down() {
+            return Err(NotApplied::ShuttingDown.into());
+        }
+        let (command, journal) = (command.into(), self.journal.clone());
+        let propose = async move |node: RaftHandle<_>| {
+            let applied = node.propose(command.clone()).await?;
+            journal.acknowledge(id, &command, &applied);
+            Ok(applied)
+        };
+        self.call(id, propose).await.unwrap_or(Err(Unknown::ShuttingDown.into()))
+    }
+
+    /// Answers a question about the state of a node.
+    ///
+    /// # Errors
+    /// Those of [`RaftHandle::query`]; `ShuttingDown` also if the node is down or crashes.
+    pub async fn query<T: 'static>(
+        &self,
+        id: NodeId,
+        consistency: Consistency,
+        question: impl FnOnce(&S) -> T + 'static,
+    ) -> Result<T, ReadError> {
+        let query = async move |node: RaftHandle<Observed<S>>| {
+            node.query(consistency, |state| question(state)).await
+        };
+        self.call(id, query).await.unwrap_or(Err(ReadError::ShuttingDown))
+    }
+
+    /// Starts a node with the next id on a new machine, and waits until it is a voter.
+    ///
+    /// # Panics
+    /// If that takes more than a minute, or the world has no address left.
+    pub async fn add_member(&self) -> NodeId {
+        let id = NodeId::new(self.nodes.borrow().len() as u64 + 1).expect("it is not zero");
+        tracing::info!("{id} is added");
+        self.install(id, true);
+        self.members.borrow_mut().push(id);
+        self.order(id, async move |node| {
+            node.add_member(id, &format!("{id}:{PORT}"), TRY_TIME).await?;
+            node.promote(id, TRY_TIME).await
+        })
+        .await;
+        id
+    }
+
+    /// Removes a member, and then turns its machine off.
+    ///
+    /// # Panics
+    /// If that takes more than a minute, or it is the only member.
+    pub async fn remove_member(&self, id: NodeId) {
+        tracing::info!("{id} is removed");
+        self.order(id, async move |node| node.remove_member(id, TRY_TIME).await).await;
+        self.members.borrow_mut().retain(|&member| member != id);
+        self.crash(id);
+    }
+
+    /// Repeats a change of the member `id` at the others until it succeeds.
+    async fn order(
+        &self,
+        id: NodeId,
+        change: impl AsyncFnOnce(RaftHandle<Observed<S>>) -> Result<(), OrderError> + Copy + 'static,
+    ) {
+        let others: Vec<NodeId> = self.members().into_iter().filter(|&it| it != id).collect();
+        let (deadline, mut last) = (self.world.now() + PATIENCE, None);
+        for &other in others.iter().cycle().take_while(|_| self.world.now() < deadline) {
+            match self.world.timeout(TRY_TIME * 2, self.call(other, change)).await.flatten() {
+                Some(Ok(())) => return,
+                refused => last = refused.and_then(Result::err).or(last),
+            }
+            self.world.sleep(TRY_TIME / 20).await;
+        }
+        self.fail(&format!("the membership of {id} does not change: {last:?}"))
+    }
+}
+
+impl<S: StateMachine> fmt::Debug for SimCluster<S> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("SimCluster").field("members", &self.members()).finish_non_exhaustive()
+    }
+}

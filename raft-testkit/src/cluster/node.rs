@@ -1,0 +1,93 @@
+//! One node of a simulated cluster, through all its lives.
+
+use std::cell::{OnceCell, RefCell};
+use std::fmt;
+use std::rc::{Rc, Weak};
+use std::sync::Arc;
+
+use raft_grpc::{Disk, NodeConfig, NodeId, NodeStatus, RaftHandle, StateMachine};
+
+use super::observed::{Journal, Observed};
+use crate::Machine;
+
+/// One start of a node, for which a [`SimCluster`](crate::SimCluster) needs a state machine.
+#[non_exhaustive]
+pub struct Boot {
+    /// The node. The [reference](crate::SimCluster::assert_agreement) of each check has an id that
+    /// nothing had before, and an empty disk.
+    pub id: NodeId,
+    /// The node's data directory, for a state machine with files of its own. A power cut loses a
+    /// random part of what is not synced. The log is there too, so begin your names with `state`.
+    pub disk: Arc<dyn Disk>,
+    /// Whether the power was cut since the last start. A state machine on a mock of a database,
+    /// which the test keeps for each id, must then drop what it has not synced.
+    pub has_lost_power: bool,
+}
+
+impl fmt::Debug for Boot {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Boot").field("id", &self.id).finish_non_exhaustive()
+    }
+}
+
+pub(super) type Factory<S> = Rc<RefCell<dyn FnMut(&Boot) -> S>>;
+
+/// Empty while the node starts.
+type Life<S> = OnceCell<RaftHandle<Observed<S>>>;
+
+pub(super) struct Node<S: StateMachine> {
+    pub(super) machine: Machine,
+    config: NodeConfig,
+    /// Weak, so that the state machine ends with its process.
+    life: RefCell<Weak<Life<S>>>,
+    failure: Rc<RefCell<Option<String>>>,
+}
+
+impl<S: StateMachine> Node<S> {
+    pub(super) fn new(machine: Machine, config: NodeConfig) -> Self {
+        Self { machine, config, life: RefCell::default(), failure: Rc::default() }
+    }
+
+    pub(super) fn boot(&self, factory: &Factory<S>, journal: &Journal, has_lost_power: bool) {
+        self.machine.kill();
+        self.failure.take();
+        let life = Rc::new(Life::new());
+        self.life.replace(Rc::downgrade(&life));
+        let (config, failure) = (self.config.clone(), Rc::clone(&self.failure));
+        // Its syncs take no time, because a state machine may hold a lock of `std` meanwhile.
+        let disk = Arc::new(self.machine.disk().for_this_life());
+        let boot = Boot { id: config.id, disk, has_lost_power };
+        let (factory, journal) = (Rc::clone(factory), journal.clone());
+        let run = async move {
+            let state = Observed::new(boot.id, factory.borrow_mut()(&boot), journal);
+            let started = raft_grpc::start(config, state).await;
+            let (handle, task) = started.map_err(|error| format!("does not start: {error}"))?;
+            life.get_or_init(|| handle);
+            task.wait().await.map_err(|error| format!("has stopped: {error}"))
+        };
+        self.machine.spawn(async move {
+            let end: Result<(), String> = run.await;
+            failure.replace(end.err());
+        });
+    }
+
+    pub(super) fn is_down(&self) -> bool {
+        self.life.borrow().strong_count() == 0
+    }
+
+    pub(super) fn is_starting(&self) -> bool {
+        !self.is_down() && self.handle().is_none()
+    }
+
+    pub(super) fn handle(&self) -> Option<RaftHandle<Observed<S>>> {
+        self.life.borrow().upgrade()?.get().cloned()
+    }
+
+    pub(super) fn status(&self) -> Option<NodeStatus> {
+        Some(self.handle()?.status())
+    }
+
+    pub(super) fn failure(&self) -> Option<String> {
+        self.failure.borrow().as_ref().map(|failure| format!("{} {failure}", self.config.id))
+    }
+}

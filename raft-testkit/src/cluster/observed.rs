@@ -1,0 +1,163 @@
+//! The wrapper around each state machine, and the journal of what all of them have applied.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::ops::Deref;
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
+
+use bytes::Bytes;
+use raft_grpc::{
+    Applied, AppliedEntry, Capture, DirectoryId, LogIndex, LogPosition, NodeId, RestoreError,
+    StateMachine, SyncState,
+};
+
+/// The longest time before a capture or a sync begins.
+const DELAY_MS_MAX: u64 = 40;
+
+/// A committed command, with the response of the first node that has applied it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Record {
+    pub(super) entry: AppliedEntry,
+    pub(super) response: Bytes,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Records {
+    pub(super) commands: BTreeMap<LogIndex, Record>,
+    /// The last command whose proposer got an answer.
+    pub(super) acknowledged: LogIndex,
+    /// The first contradiction. A panic on the node would only stop that node.
+    pub(super) violation: Option<String>,
+    /// How many references have replayed the commands.
+    pub(super) references: u64,
+}
+
+impl Records {
+    fn violate(&mut self, violation: String) {
+        tracing::error!("{violation}");
+        self.violation.get_or_insert(violation);
+    }
+}
+
+/// Clones are the same journal.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Journal(Arc<Mutex<Records>>);
+
+impl Journal {
+    pub(super) fn records(&self) -> MutexGuard<'_, Records> {
+        raft_env::sync::lock(&self.0)
+    }
+
+    fn apply(&self, id: NodeId, own: &Record) {
+        let (mut records, position) = (self.records(), own.entry.position);
+        let first = records.commands.entry(position.index).or_insert_with(|| own.clone()).clone();
+        if first.entry != own.entry {
+            records.violate(format!("{id} applies {:?} in place of {:?}", own.entry, first.entry));
+        } else if first.response != own.response {
+            records.violate(format!(
+                "{id} answers {:?} at {position} with {:?}, but the first answer was {:?}",
+                own.entry.command, own.response, first.response
+            ));
+        }
+    }
+
+    pub(super) fn acknowledge(&self, id: NodeId, command: &Bytes, applied: &Applied) {
+        let (mut records, Applied { position, response }) = (self.records(), applied);
+        records.acknowledged = records.acknowledged.max(position.index);
+        let is_same = |it: &Record| {
+            (&it.entry.position, &it.entry.command, &it.response) == (position, command, response)
+        };
+        if !records.commands.get(&position.index).is_some_and(is_same) {
+            records.violate(format!("{id} acknowledges {command:?} at {position}, not as applied"));
+        }
+    }
+}
+
+/// Your state machine on a node of a [`SimCluster`](crate::SimCluster). The wrapper records its
+/// responses, and lets its captures and syncs begin late, as a busy machine does.
+#[derive(Debug)]
+pub struct Observed<S> {
+    id: NodeId,
+    state: S,
+    journal: Journal,
+}
+
+impl<S> Observed<S> {
+    pub(super) const fn new(id: NodeId, state: S, journal: Journal) -> Self {
+        Self { id, state, journal }
+    }
+}
+
+impl<S> Deref for Observed<S> {
+    type Target = S;
+
+    fn deref(&self) -> &S {
+        &self.state
+    }
+}
+
+fn delay() {
+    raft_env::thread::sleep(Duration::from_millis(raft_env::random() % DELAY_MS_MAX));
+}
+
+#[warn(clippy::missing_trait_methods, reason = "a default would hide the user's method")]
+impl<S: StateMachine> StateMachine for Observed<S> {
+    fn apply(&mut self, entry: &AppliedEntry) -> Bytes {
+        self.try_apply(entry).expect("a node calls only `try_apply`")
+    }
+
+    fn try_apply(&mut self, entry: &AppliedEntry) -> io::Result<Bytes> {
+        let record = Record { entry: entry.clone(), response: self.state.try_apply(entry)? };
+        self.journal.apply(self.id, &record);
+        Ok(record.response)
+    }
+
+    fn knows(command: &[u8]) -> bool {
+        S::knows(command)
+    }
+
+    fn is_quick(command: &[u8]) -> bool {
+        S::is_quick(command)
+    }
+
+    fn snapshot(&self) -> Capture {
+        let capture = self.state.snapshot();
+        Capture::new(|to| {
+            delay();
+            capture.write(to)
+        })
+    }
+
+    fn end_batch(&mut self, applied: LogPosition) -> io::Result<()> {
+        self.state.end_batch(applied)
+    }
+
+    fn sync(&self) -> Option<SyncState> {
+        let sync = self.state.sync()?;
+        Some(Box::new(|| {
+            delay();
+            sync()
+        }))
+    }
+
+    fn saved(&self) -> LogPosition {
+        self.state.saved()
+    }
+
+    fn try_saved(&self) -> io::Result<LogPosition> {
+        self.state.try_saved()
+    }
+
+    fn save_cluster(&mut self, cluster: DirectoryId) -> io::Result<()> {
+        self.state.save_cluster(cluster)
+    }
+
+    fn saved_cluster(&self) -> io::Result<Option<DirectoryId>> {
+        self.state.saved_cluster()
+    }
+
+    fn restore(&self, snapshot: &mut dyn io::Read) -> Result<Self, RestoreError> {
+        Ok(Self::new(self.id, self.state.restore(snapshot)?, self.journal.clone()))
+    }
+}

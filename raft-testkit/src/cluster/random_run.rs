@@ -1,0 +1,190 @@
+//! A ready-made test: clients, random faults and a change of members at once.
+
+use std::fmt::Debug;
+use std::ops::Range;
+use std::pin::pin;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::future::{Either, join, join_all, select};
+use raft_grpc::{Applied, Consistency, NodeId, ProposeError, ReadError, StateMachine, Unknown};
+
+use super::SimCluster;
+use super::oracle::Sample;
+use crate::Link;
+
+const CLIENTS: u64 = 4;
+
+/// Short, so that the clients do not all wait at the one node that has a fault.
+const CLIENT_PATIENCE: Duration = Duration::from_millis(250);
+
+/// One of the concurrent clients of [`SimCluster::run_with_faults`]. It sends each request to a
+/// random member after a short pause, and gives it up after 250 ms.
+#[derive(Debug)]
+pub struct Client<'a, S: StateMachine> {
+    cluster: &'a SimCluster<S>,
+    id: u64,
+}
+
+impl<S: StateMachine> Client<'_, S> {
+    /// Its number, from 0.
+    #[must_use]
+    pub const fn id(&self) -> u64 {
+        self.id
+    }
+
+    /// A random number from the seed.
+    ///
+    /// # Panics
+    /// If the range is empty.
+    #[must_use]
+    pub fn random(&self, range: Range<u64>) -> u64 {
+        self.cluster.random(range)
+    }
+
+    /// Proposes a command.
+    ///
+    /// # Errors
+    /// As [`SimCluster::propose`].
+    pub async fn propose(&self, command: impl Into<Bytes>) -> Result<Applied, ProposeError> {
+        let answer = self.request(async |id| self.cluster.propose(id, command).await).await;
+        answer.unwrap_or(Err(Unknown::Timeout.into()))
+    }
+
+    /// Answers a question about the state.
+    ///
+    /// # Errors
+    /// As [`SimCluster::query`].
+    pub async fn query<T: 'static>(
+        &self,
+        consistency: Consistency,
+        question: impl FnOnce(&S) -> T + 'static,
+    ) -> Result<T, ReadError> {
+        let query = async |id| self.cluster.query(id, consistency, question).await;
+        self.request(query).await.unwrap_or(Err(ReadError::Timeout))
+    }
+
+    async fn request<T>(&self, request: impl AsyncFnOnce(NodeId) -> T) -> Option<T> {
+        self.cluster.sleep_ms(1..20).await;
+        self.cluster.world.timeout(CLIENT_PATIENCE, request(self.cluster.any_member())).await
+    }
+}
+
+impl<S: StateMachine> SimCluster<S> {
+    /// Lets four clients run `session` again and again for this time, while nodes lose their power,
+    /// are killed, paused and cut off, disks and state machines are slow, and perhaps a member is
+    /// replaced. Then [heals](Self::heal) the cluster and [checks](Self::assert_agreement) it,
+    /// also with the states that the nodes had between the faults.
+    ///
+    /// A session may assert what it expects of its answers. At the end, those in progress are
+    /// dropped.
+    ///
+    /// # Panics
+    /// If the check fails, a node stops with an error, or no command was acknowledged.
+    pub async fn run_with_faults<T: PartialEq + Debug + 'static>(
+        &self,
+        time: Duration,
+        view: fn(&S) -> T,
+        session: impl AsyncFn(&Client<'_, S>),
+    ) {
+        self.leader().await;
+        let before = self.journal.records().acknowledged;
+        let client = async |id| loop {
+            session(&Client { cluster: self, id }).await;
+            self.assert_no_failure(); // At once, so that the trace ends with the cause.
+            self.sleep_ms(1..2).await; // A session may make no request.
+        };
+        let clients = pin!(join_all((0..CLIENTS).map(client)));
+        let faults = pin!(join(self.inject_faults(time, view), self.replace_member(time)));
+        let Either::Left(((mut samples, ()), _)) = select(faults, clients).await else {
+            unreachable!("the clients never end")
+        };
+        samples.extend(self.fresh_samples(view).await);
+        self.compare(samples, view);
+        assert!(self.journal.records().acknowledged > before, "no command was acknowledged");
+    }
+
+    /// Returns the states that it has seen. Ends with a healed cluster.
+    async fn inject_faults<T: 'static>(&self, time: Duration, view: fn(&S) -> T) -> Vec<Sample<T>> {
+        let (end, mut samples) = (self.world.now() + time, Vec::new());
+        while self.world.now() < end {
+            self.leader().await;
+            self.sleep_ms(100..400).await;
+            for id in self.members() {
+                let reading = self.sample(id, Consistency::Stale, view);
+                samples.extend(self.world.timeout(CLIENT_PATIENCE, reading).await.flatten());
+            }
+            for _ in 0..self.random(1..4) {
+                self.inject_fault().await;
+                self.sleep_ms(1..500).await;
+            }
+            self.heal();
+        }
+        samples
+    }
+
+    async fn inject_fault(&self) {
+        self.assert_no_failure(); // A restart would clear it.
+        let leader = self.find_leader().filter(|_| self.random(0..4) == 0);
+        let id = leader.unwrap_or_else(|| self.any_member());
+        let machine = self.machine(id);
+        match self.random(0..14) {
+            0 | 1 => self.crash(id),
+            2..5 => {
+                // The log has just begun to rely on a capture or a sync.
+                let snapshot = || self.status(id).map(|status| status.raft.snapshot);
+                let before = snapshot();
+                let taken = self.world.until(|| snapshot() != before);
+                self.world.timeout(CLIENT_PATIENCE, taken).await;
+                self.crash(id);
+            }
+            5 => self.members().into_iter().for_each(|id| self.crash(id)),
+            6 => {
+                tracing::info!("{id} will lose its power while it writes");
+                machine.power_off_after(self.random(0..30) as u32);
+            }
+            7 => self.restart(id),
+            8 | 9 => self.isolate(id),
+            10 => {
+                let to = self.machine(self.any_member());
+                tracing::info!("nothing gets from {id} to {to:?}");
+                self.world.set_link(&machine, &to, Link::CUT);
+            }
+            11 => {
+                tracing::info!("{id} is paused");
+                machine.pause();
+            }
+            12 => {
+                tracing::info!("the state machine of {id} hangs");
+                machine.stall_threads(Some("apply"));
+            }
+            _ => {
+                tracing::info!("the disk of {id} is slow");
+                machine.set_sync_time(Some(Duration::from_millis(200)));
+            }
+        }
+    }
+
+    /// In every other run.
+    async fn replace_member(&self, within: Duration) {
+        if self.random(0..2) == 0 {
+            self.sleep_ms(0..within.as_millis() as u64 / 2 + 1).await;
+            let old = self.any_member();
+            self.add_member().await;
+            self.remove_member(old).await;
+        }
+    }
+
+    fn random(&self, range: Range<u64>) -> u64 {
+        fastrand::Rng::with_seed(self.world.random()).u64(range)
+    }
+
+    fn any_member(&self) -> NodeId {
+        let members = self.members();
+        members[self.random(0..members.len() as u64) as usize]
+    }
+
+    async fn sleep_ms(&self, range: Range<u64>) {
+        self.world.sleep(Duration::from_millis(self.random(range))).await;
+    }
+}
