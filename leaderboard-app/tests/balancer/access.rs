@@ -9,7 +9,7 @@ use crate::fake::{Node, stream, until, within};
 use crate::front::{Front, config};
 use crate::trunks::{Way, both_ways};
 
-both_ways![a_key_reaches_the_node];
+both_ways![run: a_key_reaches_the_node];
 
 async fn a_key_reaches_the_node(way: Way) {
     let node = Node::named("a").await;
@@ -58,10 +58,8 @@ async fn a_stream_ends_when_its_key_is_taken_back() {
     config.protection.access = Access::Keys(file.path().to_owned());
     let front = Front::with(config).await;
     feed.send("first".into()).await.unwrap();
-    let url = format!("http://{}/v1/boards/b/stream", front.address);
-    let request = Request::get(url).header("authorization", "Bearer play");
-    let asked = front.client.request(request.body(Full::default()).unwrap());
-    let mut body = within("the head", asked).await.unwrap().into_body();
+    let request = Request::get("/v1/boards/b/stream").header("authorization", "Bearer play");
+    let mut body = front.send(request.body(Full::default()).unwrap()).await.into_body();
     assert!(within("the first piece", body.frame()).await.unwrap().is_ok());
     std::fs::write(file.path(), "").unwrap();
     assert!(within("the end", body.frame()).await.is_none());

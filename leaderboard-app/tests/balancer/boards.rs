@@ -3,64 +3,61 @@
 use leaderboard_app::balancer::BalancerConfig;
 use serde_json::{Value, json};
 
-use crate::fake::{Act, Node, within};
+use crate::fake::{Act, Node};
 use crate::front::{Front, Reply, config};
 use crate::lagging::Cluster;
 
 const JSON: &[(&str, &str)] = &[("content-type", "application/json")];
 
-#[tokio::test(flavor = "multi_thread")]
-async fn writes_have_a_key_and_questions_go_round() {
-    let cluster = Cluster::start().await;
-    let nodes = cluster.nodes.iter().map(|node| node.http_address().into()).collect();
-    let front = Front::with(BalancerConfig::new("127.0.0.1:0".parse().unwrap(), nodes)).await;
-    let send = async |method, target, body: Value| {
-        let reply = front.request(method, target, JSON, &body.to_string()).await;
-        assert!(matches!(reply.status, 200 | 201), "{reply:?}");
-        reply
-    };
-    let has_key = |reply: &Reply| reply.header("idempotency-key").is_some();
-    assert!(has_key(&send("PUT", "/v1/boards/a%2Fb", json!({})).await));
-    let scores =
-        json!({ "scores": [{ "player": "x", "score": 1 }, { "player": "y", "score": 2 }] });
-    assert!(has_key(&send("POST", "/v1/boards/a%2Fb/scores", scores).await));
+#[test]
+fn writes_have_a_key_and_questions_go_round() {
+    Cluster::simulate(async |cluster| {
+        let nodes = cluster.nodes.clone();
+        let front = Front::with(BalancerConfig::new("127.0.0.1:0".parse().unwrap(), nodes)).await;
+        let send = async |method, target, body: Value| {
+            let reply = front.request(method, target, JSON, &body.to_string()).await;
+            assert!(matches!(reply.status, 200 | 201), "{reply:?}");
+            reply
+        };
+        let has_key = |reply: &Reply| reply.header("idempotency-key").is_some();
+        assert!(has_key(&send("PUT", "/v1/boards/a%2Fb", json!({})).await));
+        let scores =
+            json!({ "scores": [{ "player": "x", "score": 1 }, { "player": "y", "score": 2 }] });
+        assert!(has_key(&send("POST", "/v1/boards/a%2Fb/scores", scores).await));
 
-    let mut answered = Vec::new();
-    for _ in 0..6 {
-        let top = front.get("/v1/boards/a%2Fb/top").await.json();
-        assert_eq!((&top["rows"][0]["player"], &top["of"]), (&json!("y"), &json!(2)));
-        let asked = json!({ "players": ["x"] });
-        let group = send("POST", "/v1/boards/a%2Fb/players:batchGet", asked).await;
-        assert!(!has_key(&group));
-        assert_eq!(group.json()["players"][0]["rank"], 2);
-        answered.push(group.header("raft-node").unwrap().to_owned());
-    }
-    let (page, head) = (front.get("/").await, front.request("HEAD", "/", &[], "").await);
-    assert_eq!(head.header("content-length"), Some(&*page.body.len().to_string()));
-    answered.sort_unstable();
-    answered.dedup();
-    assert!(answered.len() > 1, "only node {answered:?} was asked");
-    assert!(has_key(&send("DELETE", "/v1/players/x", json!({})).await));
-    for node in cluster.nodes {
-        within("a node to stop", node.stop()).await.unwrap();
-    }
+        let mut answered = Vec::new();
+        for _ in 0..6 {
+            let top = front.get("/v1/boards/a%2Fb/top").await.json();
+            assert_eq!((&top["rows"][0]["player"], &top["of"]), (&json!("y"), &json!(2)));
+            let asked = json!({ "players": ["x"] });
+            let group = send("POST", "/v1/boards/a%2Fb/players:batchGet", asked).await;
+            assert!(!has_key(&group));
+            assert_eq!(group.json()["players"][0]["rank"], 2);
+            answered.push(group.header("raft-node").unwrap().to_owned());
+        }
+        let (page, head) = (front.get("/").await, front.request("HEAD", "/", &[], "").await);
+        assert_eq!(head.header("content-length"), Some(&*page.body.len().to_string()));
+        answered.sort_unstable();
+        answered.dedup();
+        assert!(answered.len() > 1, "only node {answered:?} was asked");
+        assert!(has_key(&send("DELETE", "/v1/players/x", json!({})).await));
+    });
 }
 
 /// The first node keeps its copy of the request, as a paused one does, and passes it on much later.
-#[tokio::test(flavor = "multi_thread")]
-async fn late_copy_of_a_refused_deletion_deletes_nothing() {
-    let (paused, cluster) = (Node::start(|_| Act::Break).await, Cluster::start().await);
-    let mut config = config(&[&paused]);
-    config.nodes.push(cluster.nodes[0].http_address().into());
-    let front = Front::with(config).await;
-    let refused = front.request("DELETE", "/v1/boards/cup", &[], "").await;
-    assert_eq!((refused.status, &refused.json()["outcome"]), (404, &json!("not_applied")));
-    assert_eq!(front.request("PUT", "/v1/boards/cup", JSON, "{}").await.status, 201);
+#[test]
+fn late_copy_of_a_refused_deletion_deletes_nothing() {
+    Cluster::simulate(async |cluster| {
+        let paused = Node::start(|_| Act::Break).await;
+        let mut config = config(&[&paused]);
+        config.nodes.push(cluster.nodes[0].clone());
+        let front = Front::with(config).await;
+        let refused = front.request("DELETE", "/v1/boards/cup", &[], "").await;
+        assert_eq!((refused.status, &refused.json()["outcome"]), (404, &json!("not_applied")));
+        assert_eq!(front.request("PUT", "/v1/boards/cup", JSON, "{}").await.status, 201);
 
-    let copy = &paused.seen()[0];
-    front.request("DELETE", &copy.target, &[("idempotency-key", copy.key())], "").await;
-    assert_eq!(front.get("/v1/boards/cup").await.status, 200);
-    for node in cluster.nodes {
-        within("a node to stop", node.stop()).await.unwrap();
-    }
+        let copy = &paused.seen()[0];
+        front.request("DELETE", &copy.target, &[("idempotency-key", copy.key())], "").await;
+        assert_eq!(front.get("/v1/boards/cup").await.status, 200);
+    });
 }

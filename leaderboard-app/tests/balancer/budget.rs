@@ -8,7 +8,7 @@ use crate::fake::{Act, Node, Probes};
 use crate::front::Front;
 use crate::trunks::{Way, both_ways};
 
-both_ways![
+both_ways![simulate:
     when_the_budget_is_spent_requests_are_tried_once,
     when_the_budget_is_spent_a_dead_node_still_costs_no_answer,
 ];

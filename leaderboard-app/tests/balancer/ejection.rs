@@ -11,7 +11,7 @@ use crate::fake::{Act, Node, within};
 use crate::front::{Front, config};
 use crate::trunks::{Way, both_ways};
 
-both_ways![
+both_ways![simulate:
     a_node_that_comes_back_gets_little_at_first,
     a_node_that_only_answers_probes_has_to_rest,
     who_is_late_is_out_if_others_are_not,
@@ -33,7 +33,7 @@ async fn a_node_that_comes_back_gets_little_at_first(way: Way) {
     front.get("/").await;
     front.until_healthy(&[false, true]).await;
     assert_eq!(status_of(&front, 0).await["share"], 0.0);
-    nodes[0].restart();
+    nodes[0].restart().await;
     front.until_healthy(&[true, true]).await;
     let now = status_of(&front, 0).await;
     assert_eq!((&now["place"], &now["share"]), (&"in".into(), &0.1.into()));
@@ -64,7 +64,6 @@ async fn a_node_that_only_answers_probes_has_to_rest(way: Way) {
             }
             let after = status_of(&front, 0).await;
             let rested = before["place"] == "resting" && after["place"] == "resting";
-            // Each rest is longer than the last, so that even a slow machine sees one.
             if rested && before["ejections"] == after["ejections"] {
                 assert!(all_are_good, "{after}");
                 return after;
@@ -109,6 +108,5 @@ async fn who_speaks_tls_is_passed_over(way: Way) {
     for _ in 0..4 {
         assert_eq!(front.post("/add_vote", "{}").await.text(), "b");
     }
-    // On a slow machine it is tried again meanwhile.
     assert_ne!(status_of(&front, 0).await["ejections"], 0);
 }

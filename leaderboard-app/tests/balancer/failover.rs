@@ -9,7 +9,7 @@ use crate::fake::{Act, Node, Probes, until};
 use crate::front::{Front, config};
 use crate::trunks::{Way, both_ways};
 
-both_ways![
+both_ways![simulate:
     write_at_a_replaced_leader_goes_to_its_successor,
     slow_write_without_an_election_is_sent_once,
     request_that_stalls_nodes_does_not_reach_all,

@@ -17,8 +17,8 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
+use raft_env::net::{Listener, Stream};
 use serde_json::json;
-use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::sync::{Notify, mpsc};
 use tokio::task::{JoinHandle, JoinSet};
 
@@ -163,7 +163,7 @@ pub(crate) enum Probes {
 
 impl Node {
     pub(crate) async fn start(behaviour: impl Fn(&Seen) -> Act + Send + Sync + 'static) -> Self {
-        let listener = TcpListener::bind(own_address()).await.unwrap();
+        let listener = Listener::bind(own_address()).await.unwrap();
         let desk = Arc::new(Desk {
             seen: Mutex::default(),
             behaviour: Mutex::new(Arc::new(behaviour)),
@@ -171,7 +171,7 @@ impl Node {
             knows_trunks: AtomicBool::new(false),
             trunks: AtomicU64::new(0),
         });
-        let mut node = Self { address: listener.local_addr().unwrap(), desk, serving: None };
+        let mut node = Self { address: listener.local_addr(), desk, serving: None };
         node.serve(listener);
         node
     }
@@ -196,11 +196,8 @@ impl Node {
     }
 
     /// Listens again at the same address.
-    pub(crate) fn restart(&mut self) {
-        let socket = TcpSocket::new_v4().unwrap();
-        socket.set_reuseaddr(true).unwrap();
-        socket.bind(self.address).unwrap();
-        self.serve(socket.listen(64).unwrap());
+    pub(crate) async fn restart(&mut self) {
+        self.serve(Listener::bind(self.address).await.unwrap());
     }
 
     pub(crate) fn behave(&self, behaviour: impl Fn(&Seen) -> Act + Send + Sync + 'static) {
@@ -220,7 +217,7 @@ impl Node {
         self.desk.knows_trunks.store(known, Ordering::Relaxed);
     }
 
-    fn serve(&mut self, listener: TcpListener) {
+    fn serve(&mut self, listener: Listener) {
         let desk = Arc::clone(&self.desk);
         self.serving = Some(tokio::spawn(async move {
             // Dropping this task drops the set, which closes all connections.
@@ -232,7 +229,7 @@ impl Node {
     }
 }
 
-async fn connection(desk: Arc<Desk>, stream: TcpStream) {
+async fn connection(desk: Arc<Desk>, stream: Stream) {
     let upgrade = Mutex::new(None);
     let service = service_fn(|request| handle(request, &desk, &upgrade));
     let serving = http1::Builder::new().serve_connection(TokioIo::new(stream), service);

@@ -9,7 +9,7 @@ use crate::fake::{Act, Node, Seen, stream, within};
 use crate::front::{Front, config};
 use crate::trunks::{Way, both_ways};
 
-both_ways![
+both_ways![run:
     requests_go_round_evenly,
     a_request_reaches_the_node_unchanged_but_for_the_hop,
     what_a_trusted_proxy_says_is_continued,
@@ -124,9 +124,8 @@ async fn an_answer_streams_while_the_node_still_writes_it(way: Way) {
     let front = way.before(&[&node]).await;
     let piece = Bytes::from(vec![7; 64 << 10]);
 
-    let request = Request::get(format!("http://{}/", front.address)).body(Full::default());
     feed.send(piece.clone()).await.unwrap();
-    let response = within("the head", front.client.request(request.unwrap())).await.unwrap();
+    let response = front.send(Request::default()).await;
     let mut body = response.into_body();
     let mut received = 0;
     for round in 1..=64 {

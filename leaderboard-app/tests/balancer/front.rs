@@ -1,25 +1,28 @@
 //! A balancer in front of fake nodes, and a client of it.
 
 use std::net::SocketAddr;
+use std::sync::Mutex;
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::{HeaderMap, Request};
+use http::header::HOST;
+use http::{HeaderMap, Request, Response};
 use http_body_util::{BodyExt, Full};
-use hyper_util::client::legacy::Client;
-use hyper_util::client::legacy::connect::HttpConnector;
-use hyper_util::rt::TokioExecutor;
+use hyper::body::Incoming;
+use hyper::client::conn::http1::{SendRequest, handshake};
+use hyper_util::rt::TokioIo;
 use leaderboard_app::balancer::{Balancer, BalancerConfig};
 use serde_json::Value;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
 use crate::fake::{Node, within};
+use crate::slow_clients::connect;
 
 /// A balancer in front of nodes, and a client of it.
 pub(crate) struct Front {
     pub(crate) address: SocketAddr,
-    pub(crate) client: Client<HttpConnector, Full<Bytes>>,
+    connections: Mutex<Vec<SendRequest<Full<Bytes>>>>,
     stop: Option<oneshot::Sender<()>>,
     serving: JoinHandle<()>,
 }
@@ -84,8 +87,26 @@ impl Front {
             // Dropping the sender stops the balancer too.
             let _ = stopped.await;
         });
-        let client = Client::builder(TokioExecutor::new()).build_http();
-        Self { address, client, stop: Some(stop), serving: tokio::spawn(serving) }
+        let connections = Mutex::default();
+        Self { address, connections, stop: Some(stop), serving: tokio::spawn(serving) }
+    }
+
+    /// Sends a request on an idle connection or a new one, and waits for the head of the reply.
+    pub(crate) async fn send(&self, mut request: Request<Full<Bytes>>) -> Response<Incoming> {
+        request.headers_mut().entry(HOST).or_insert(self.address.to_string().parse().unwrap());
+        let idle = self.connections.lock().unwrap().extract_if(.., |it| it.is_ready()).next();
+        let mut sender = match idle {
+            Some(sender) => sender,
+            None => {
+                let stream = TokioIo::new(connect(self.address).await.unwrap());
+                let (sender, connection) = handshake(stream).await.unwrap();
+                tokio::spawn(connection);
+                sender
+            }
+        };
+        let response = within("the head", sender.send_request(request)).await.unwrap();
+        self.connections.lock().unwrap().push(sender);
+        response
     }
 
     pub(crate) async fn get(&self, target: &str) -> Reply {
@@ -103,14 +124,13 @@ impl Front {
         headers: &[(&str, &str)],
         body: &str,
     ) -> Reply {
-        let mut request =
-            Request::builder().method(method).uri(format!("http://{}{target}", self.address));
+        let mut request = Request::builder().method(method).uri(target);
         for (name, value) in headers {
             request = request.header(*name, *value);
         }
         let request = request.body(Full::from(body.to_owned())).unwrap();
         let replying = async {
-            let (head, body) = self.client.request(request).await.unwrap().into_parts();
+            let (head, body) = self.send(request).await.into_parts();
             let body = body.collect().await.unwrap().to_bytes();
             Reply { status: head.status.as_u16(), headers: head.headers, body }
         };

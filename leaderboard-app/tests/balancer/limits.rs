@@ -1,21 +1,22 @@
 //! Limits on the resources of one client, and the shutdown of the balancer.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use leaderboard_app::balancer::{Balancer, BalancerConfig, BalancerError};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::TcpStream;
 use tokio::sync::Notify;
+use tokio::time::Instant;
 
 use crate::fake::{Act, Node, stream, until, within};
 use crate::front::{Front, config};
 use crate::raw::Raw;
-use crate::slow_clients::{crowd, trickle};
+use crate::slow_clients::{connect, crowd, trickle};
 use crate::trunks::{Way, both_ways};
+use crate::worlds::simulate;
 
-both_ways![
+both_ways![simulate:
     all_bodies_together_are_bounded,
     what_is_in_flight_is_finished_before_the_end,
     the_end_does_not_wait_for_ever,
@@ -119,27 +120,33 @@ async fn all_bodies_together_are_bounded(way: Way) {
     }
 }
 
-#[tokio::test]
-async fn a_body_that_does_not_come_ends_the_wait() {
-    let node = Node::named("a").await;
-    let front = Front::before(&[&node]).await;
-    let mut raw = Raw::connect(front.address).await;
-    raw.send("POST / HTTP/1.1\r\nHost: a\r\nRequest-Timeout: 200ms\r\nContent-Length: 5\r\n\r\nx")
+#[test]
+fn a_body_that_does_not_come_ends_the_wait() {
+    simulate(async {
+        let node = Node::named("a").await;
+        let front = Front::before(&[&node]).await;
+        let mut raw = Raw::connect(front.address).await;
+        raw.send(
+            "POST / HTTP/1.1\r\nHost: a\r\nRequest-Timeout: 200ms\r\nContent-Length: 5\r\n\r\nx",
+        )
         .await;
-    assert!(raw.until_closed().await.starts_with("HTTP/1.1 408 "));
-    assert!(node.seen().is_empty());
+        assert!(raw.until_closed().await.starts_with("HTTP/1.1 408 "));
+        assert!(node.seen().is_empty());
+    });
 }
 
-#[tokio::test]
-async fn a_head_that_does_not_come_ends_the_connection() {
-    let node = Node::named("a").await;
-    let mut config = config(&[&node]);
-    config.head_read_timeout = Duration::from_millis(200);
-    let front = Front::with(config).await;
-    let mut raw = Raw::connect(front.address).await;
-    raw.send("GET / HTTP/1.1\r\nHost: a\r\nX-Slow:").await;
-    raw.until_closed().await;
-    assert!(node.seen().is_empty());
+#[test]
+fn a_head_that_does_not_come_ends_the_connection() {
+    simulate(async {
+        let node = Node::named("a").await;
+        let mut config = config(&[&node]);
+        config.head_read_timeout = Duration::from_millis(200);
+        let front = Front::with(config).await;
+        let mut raw = Raw::connect(front.address).await;
+        raw.send("GET / HTTP/1.1\r\nHost: a\r\nX-Slow:").await;
+        raw.until_closed().await;
+        assert!(node.seen().is_empty());
+    });
 }
 
 #[tokio::test]
@@ -152,64 +159,73 @@ async fn a_head_that_is_too_large_is_refused() {
     assert!(node.seen().is_empty());
 }
 
-#[tokio::test]
-async fn who_is_one_too_many_waits_for_whoever_is_served() {
-    let served = Arc::new(Notify::new());
-    let told = Arc::clone(&served);
-    let node = Node::start(move |seen| match &*seen.target {
-        "/first" => Act::Wait(Arc::clone(&told), "first"),
-        _ => Act::ok("a"),
+#[test]
+fn who_is_one_too_many_waits_for_whoever_is_served() {
+    simulate(async {
+        let served = Arc::new(Notify::new());
+        let told = Arc::clone(&served);
+        let node = Node::start(move |seen| match &*seen.target {
+            "/first" => Act::Wait(Arc::clone(&told), "first"),
+            _ => Act::ok("a"),
+        });
+        let node = node.await;
+        let mut config = config(&[&node]);
+        config.connections_max = 1;
+        let front = Front::with(config).await;
+        let mut first = Raw::connect(front.address).await;
+        first.send("GET /first HTTP/1.1\r\nHost: a\r\n\r\n").await;
+        until("the first to be at the node", || !node.seen().is_empty()).await;
+        let mut second = Raw::connect(front.address).await;
+        second.send("GET /second HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n").await;
+        // If the first connection were idle, the balancer would close it earlier.
+        let waiting = tokio::time::timeout(Duration::from_millis(1500), second.replied()).await;
+        assert!(waiting.is_err(), "there is no limit");
+        served.notify_one();
+        first.until("first").await;
+        second.until_closed().await;
+        let order: Vec<_> = node.seen().into_iter().map(|seen| seen.target).collect();
+        assert_eq!(order, ["/first", "/second"]);
     });
-    let node = node.await;
-    let mut config = config(&[&node]);
-    config.connections_max = 1;
-    let front = Front::with(config).await;
-    let mut first = Raw::connect(front.address).await;
-    first.send("GET /first HTTP/1.1\r\nHost: a\r\n\r\n").await;
-    until("the first to be at the node", || !node.seen().is_empty()).await;
-    let mut second = Raw::connect(front.address).await;
-    second.send("GET /second HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n").await;
-    // If the first connection were idle, the balancer would close it earlier.
-    let waiting = tokio::time::timeout(Duration::from_millis(1500), second.replied()).await;
-    assert!(waiting.is_err(), "there is no limit");
-    served.notify_one();
-    first.until("first").await;
-    second.until_closed().await;
-    let order: Vec<_> = node.seen().into_iter().map(|seen| seen.target).collect();
-    assert_eq!(order, ["/first", "/second"]);
 }
 
-#[tokio::test]
-async fn a_byte_now_and_then_does_not_keep_a_connection() {
-    let node = Node::named("a").await;
-    let mut config = config(&[&node]);
-    config.head_read_timeout = Duration::from_millis(500);
-    let front = Front::with(config).await;
-    let vote = "POST /add_vote HTTP/1.1\r\nHost: a\r\n";
-    let body = format!("{vote}Request-Timeout: 500ms\r\nContent-Length: 99999\r\n\r\n");
-    let (head, body) = tokio::join!(trickle(front.address, vote), trickle(front.address, &body));
-    assert!(head.is_empty() || head.starts_with("HTTP/1.1 408"), "{head}");
-    assert!(body.starts_with("HTTP/1.1 408"), "{body}");
-    assert!(node.seen().is_empty());
+#[test]
+fn a_byte_now_and_then_does_not_keep_a_connection() {
+    simulate(async {
+        let node = Node::named("a").await;
+        let mut config = config(&[&node]);
+        config.head_read_timeout = Duration::from_millis(500);
+        let front = Front::with(config).await;
+        let vote = "POST /add_vote HTTP/1.1\r\nHost: a\r\n";
+        let body = format!("{vote}Request-Timeout: 500ms\r\nContent-Length: 99999\r\n\r\n");
+        let (head, body) =
+            tokio::join!(trickle(front.address, vote), trickle(front.address, &body));
+        assert!(head.is_empty() || head.starts_with("HTTP/1.1 408"), "{head}");
+        assert!(body.starts_with("HTTP/1.1 408"), "{body}");
+        assert!(node.seen().is_empty());
+    });
 }
 
-#[tokio::test]
-async fn a_silent_crowd_makes_room() {
-    let node = Node::named("a").await;
-    let mut config = config(&[&node]);
-    config.connections_max = 20;
-    config.head_read_timeout = Duration::from_secs(60 * 60);
-    let front = Front::with(config).await;
-    let silent = crowd(front.address, 100).await;
-    assert_eq!(within("its turn", front.get("/")).await.status, 200);
-    drop(silent);
+#[test]
+fn a_silent_crowd_makes_room() {
+    simulate(async {
+        let node = Node::named("a").await;
+        let mut config = config(&[&node]);
+        config.connections_max = 20;
+        config.head_read_timeout = Duration::from_secs(60 * 60);
+        let front = Front::with(config).await;
+        let silent = crowd(front.address, 100).await;
+        assert_eq!(within("its turn", front.get("/")).await.status, 200);
+        drop(silent);
+    });
 }
 
 async fn what_is_in_flight_is_finished_before_the_end(way: Way) {
     let (feed, streaming) = stream();
     let node = Node::start(streaming).await;
-    let mut front = way.before(&[&node]).await;
-    let idle = TcpStream::connect(front.address).await.unwrap();
+    let mut config = config(&[&node]);
+    config.drain_timeout = Duration::from_secs(1);
+    let mut front = way.with(config, &[&node]).await;
+    let idle = connect(front.address).await.unwrap();
     let mut raw = Raw::connect(front.address).await;
     raw.send("GET / HTTP/1.1\r\nHost: a\r\n\r\n").await;
     feed.send(Bytes::from("first")).await.unwrap();
@@ -217,7 +233,7 @@ async fn what_is_in_flight_is_finished_before_the_end(way: Way) {
 
     front.stop();
     let address = front.address;
-    let refused = async { while TcpStream::connect(address).await.is_ok() {} };
+    let refused = async { while connect(address).await.is_ok() {} };
     within("new connections to be refused", refused).await;
     feed.send(Bytes::from("second")).await.unwrap();
     drop(feed);
@@ -256,6 +272,7 @@ async fn a_client_that_leaves_is_forgotten(way: Way) {
             if status["in_flight"] == 0 && status["nodes"][0]["in_flight"] == 0 {
                 return;
             }
+            tokio::time::sleep(Duration::from_millis(100)).await;
         }
     };
     within("the request to be forgotten", forgotten).await;
@@ -280,26 +297,30 @@ async fn what_cannot_work_is_refused_at_the_start() {
     assert!(matches!(itself.unwrap_err(), BalancerError::ListensOnNode(_)));
 }
 
-#[tokio::test]
-async fn a_client_that_asks_too_often_is_told_when_to_come_back() {
-    let node = Node::named("a").await;
-    let mut config = config(&[&node]);
-    config.protection.rate_limit = Some("3/m".parse().unwrap());
-    let front = Front::with(config).await;
-    for _ in 0..3 {
-        assert_eq!(front.get("/").await.status, 200);
-    }
-    // The headers of the client make no difference.
-    for headers in [&[][..], &[("x-forwarded-for", "10.1.1.1")], &[("authorization", "Bearer x")]] {
-        let reply = front.request("GET", "/", headers, "").await;
-        reply.assert_problem(429, "too_many_requests", "not_applied", "safe");
-        let wait: u32 = reply.header("retry-after").unwrap().parse().unwrap();
-        assert!((1..=20).contains(&wait), "{wait}");
-    }
-    assert_eq!(node.seen().len(), 3);
-    for probe in ["/livez", "/readyz"] {
-        assert_eq!(front.get(probe).await.status, 200, "{probe}");
-    }
+#[test]
+fn a_client_that_asks_too_often_is_told_when_to_come_back() {
+    simulate(async {
+        let node = Node::named("a").await;
+        let mut config = config(&[&node]);
+        config.protection.rate_limit = Some("3/m".parse().unwrap());
+        let front = Front::with(config).await;
+        for _ in 0..3 {
+            assert_eq!(front.get("/").await.status, 200);
+        }
+        // The headers of the client make no difference.
+        for headers in
+            [&[][..], &[("x-forwarded-for", "10.1.1.1")], &[("authorization", "Bearer x")]]
+        {
+            let reply = front.request("GET", "/", headers, "").await;
+            reply.assert_problem(429, "too_many_requests", "not_applied", "safe");
+            let wait: u32 = reply.header("retry-after").unwrap().parse().unwrap();
+            assert!((1..=20).contains(&wait), "{wait}");
+        }
+        assert_eq!(node.seen().len(), 3);
+        for probe in ["/livez", "/readyz"] {
+            assert_eq!(front.get(probe).await.status, 200, "{probe}");
+        }
+    });
 }
 
 #[tokio::test]
@@ -337,7 +358,7 @@ async fn a_client_has_only_so_many_connections() {
     open.pop();
     let served = async {
         loop {
-            let mut stream = TcpStream::connect(front.address).await.unwrap();
+            let mut stream = connect(front.address).await.unwrap();
             let _ = stream.write_all(b"GET / HTTP/1.1\r\nHost: a\r\n\r\n").await;
             if matches!(stream.read(&mut [0]).await, Ok(1)) {
                 return;

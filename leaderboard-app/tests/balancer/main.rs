@@ -1,5 +1,5 @@
 //! The balancer in front of fake nodes that are dead, broken, slow or refusing, and with malicious
-//! clients. Only `lagging`, `boards` and `members` use real nodes.
+//! clients. Only `lagging`, `boards`, `clusters` and `members` use real nodes.
 
 #![allow(clippy::unwrap_used, reason = "in a test, a failed unwrap is a failed expectation")]
 
@@ -30,3 +30,4 @@ mod tls;
 #[path = "../common/tls_client.rs"]
 mod tls_client;
 mod trunks;
+mod worlds;

@@ -1,6 +1,7 @@
 //! Real nodes that join and leave the cluster while a balancer runs.
 
 use std::collections::BTreeMap;
+use std::net::{SocketAddr, TcpListener};
 use std::path::Path;
 use std::time::Duration;
 
@@ -11,24 +12,21 @@ use leaderboard_app::protection::Access;
 use raft_grpc::{NodeConfig, NodeId};
 use serde_json::json;
 
-use crate::fake::within;
+use crate::fake::{own_address, within};
 use crate::front::{Front, Reply};
-use crate::lagging::Way;
 
 const KEY: (&str, &str) = ("authorization", "Bearer play");
 
-/// A node that listens at `way` for the others. Node 1 founds the cluster, the others join it.
-async fn start(id: u64, way: &Way, first: &Way, directory: &Path) -> Node {
-    let (local, id) = (way.beside(), NodeId::new(id).unwrap());
-    let peers = BTreeMap::from([(NodeId::new(1).unwrap(), first.address.to_string())]);
-    let mut raft = NodeConfig::new("growing", id, directory.join(id.to_string()), local, peers);
+/// A node that listens at `at` for the others. Node 1 founds the cluster, the others join it.
+async fn start(id: u64, at: SocketAddr, first: SocketAddr, directory: &Path) -> Node {
+    let (local, id) = (SocketAddr::new(at.ip(), 0), NodeId::new(id).unwrap());
+    let peers = BTreeMap::from([(NodeId::new(1).unwrap(), first.to_string())]);
+    let mut raft = NodeConfig::new("growing", id, directory.join(id.to_string()), at, peers);
     raft.join = id.get() != 1;
-    raft.advertise = Some(way.address.to_string());
+    raft.advertise = Some(at.to_string());
     let mut settings = NodeSettings::new(raft, local);
     settings.protection.access = Access::Keys(directory.join("keys"));
-    let node = Node::start(settings).await.unwrap();
-    way.to.send_replace(Some(node.raft().local_addr()));
-    node
+    Node::start(settings).await.unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -37,8 +35,8 @@ async fn who_joins_is_used_and_who_leaves_is_not() {
     // `printf play | sha256sum`
     let hash = "aba4cc9b8af82df5d4efaade764d6a77466453f3e4156bb0b4e489710516b1c3";
     std::fs::write(directory.path().join("keys"), format!("o admin sha256:{hash}")).unwrap();
-    let ways = [Way::new().await, Way::new().await];
-    let first = start(1, &ways[0], &ways[0], directory.path()).await;
+    let free = [(); 2].map(|()| TcpListener::bind(own_address()).unwrap().local_addr().unwrap());
+    let first = start(1, free[0], free[0], directory.path()).await;
     let config = BalancerConfig {
         probe_interval: Duration::from_millis(50),
         nodes_key: Some(HeaderValue::from_static(KEY.1)),
@@ -66,8 +64,8 @@ async fn who_joins_is_used_and_who_leaves_is_not() {
     };
     send("POST", "/add_vote?player=a", "").await;
 
-    let second = start(2, &ways[1], &ways[0], directory.path()).await;
-    let member = json!({ "id": 2, "raft": ways[1].address.to_string() }).to_string();
+    let second = start(2, free[1], free[0], directory.path()).await;
+    let member = json!({ "id": 2, "raft": free[1].to_string() }).to_string();
     send("POST", "/v1/cluster/members", &member).await;
     within("the new node to be used", until_used(&[&first, &second])).await;
 

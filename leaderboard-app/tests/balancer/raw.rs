@@ -2,29 +2,30 @@
 
 use std::net::SocketAddr;
 
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
+use raft_env::net::Stream;
+use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 
 use crate::fake::{Node, within};
 use crate::front::Front;
 use crate::hostile::{Fate, HIDDEN, requests};
+use crate::slow_clients::connect;
 use crate::trunks::{Way, both_ways};
 
 /// A client that can send any bytes.
-pub(crate) struct Raw(TcpStream);
+pub(crate) struct Raw(BufReader<Stream>);
 
 impl Raw {
     pub(crate) async fn connect(address: SocketAddr) -> Self {
-        Self(TcpStream::connect(address).await.unwrap())
+        Self(BufReader::new(connect(address).await.unwrap()))
     }
 
     pub(crate) async fn send(&mut self, text: &str) {
         self.0.write_all(text.as_bytes()).await.unwrap();
     }
 
-    /// Waits for a reply without reading it.
+    /// Waits for a reply without consuming it.
     pub(crate) async fn replied(&mut self) {
-        within("a raw reply", self.0.readable()).await.unwrap();
+        within("a raw reply", self.0.fill_buf()).await.unwrap();
     }
 
     /// Reads until `expected` has arrived.
@@ -62,7 +63,7 @@ async fn assert_refused(bytes: &str) {
 
 const SMUGGLED: &str = "GET /smuggled HTTP/1.1\r\nHost: a\r\n\r\n";
 
-both_ways![nothing_hidden_reaches_a_node];
+both_ways![run: nothing_hidden_reaches_a_node];
 
 async fn nothing_hidden_reaches_a_node(way: Way) {
     let node = Node::named("a").await;

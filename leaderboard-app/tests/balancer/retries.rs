@@ -2,16 +2,17 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use http_body_util::BodyExt;
 use tokio::sync::Notify;
+use tokio::time::Instant;
 
 use crate::fake::{Act, Node, Probes, stream, until, within};
 use crate::front::{Front, config};
 use crate::trunks::{Way, both_ways};
 
-both_ways![
+both_ways![simulate:
     a_dead_node_is_skipped_and_used_again_when_it_is_back,
     a_node_that_is_not_ready_gets_no_requests,
     a_node_held_for_down_still_answers_when_no_other_does,
@@ -54,7 +55,7 @@ async fn a_dead_node_is_skipped_and_used_again_when_it_is_back(way: Way) {
     let after = nodes.each_ref().map(|node| node.seen().len());
     assert_eq!([after[0] - before[0], after[2] - before[2]], [5, 5], "even over those left");
 
-    nodes[1].restart();
+    nodes[1].restart().await;
     front.until_healthy(&[true, true, true]).await;
     let before = nodes[1].seen().len();
     for _ in 0..9 {
@@ -357,8 +358,7 @@ async fn an_answer_that_breaks_off_is_not_passed_off_as_whole(way: Way) {
     let mut node = Node::start(streaming).await;
     let front = way.before(&[&node]).await;
     feed.send("half".into()).await.unwrap();
-    let uri = format!("http://{}/", front.address).parse().unwrap();
-    let mut body = within("the head", front.client.get(uri)).await.unwrap().into_body();
+    let mut body = front.send(http::Request::default()).await.into_body();
     assert!(within("the first half", body.frame()).await.unwrap().is_ok());
     node.kill().await;
     assert!(within("the break", body.frame()).await.unwrap().is_err());

@@ -8,7 +8,7 @@ use crate::fake::{Act, Node};
 use crate::front::Reply;
 use crate::trunks::{Way, both_ways};
 
-both_ways![
+both_ways![run:
     a_browser_is_never_shown_less_than_it_has_seen,
     other_clients_say_themselves_what_they_want,
     a_read_of_what_the_leader_has_goes_there,

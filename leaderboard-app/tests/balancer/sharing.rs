@@ -8,6 +8,7 @@ use tokio::sync::Notify;
 use crate::fake::{Act, Node, until};
 use crate::front::config;
 use crate::trunks::{Way, until_trunks_are_used};
+use crate::worlds::simulate;
 
 /// If another request broke a shared trunk, the outcome of the operation would be unknown.
 #[tokio::test]
@@ -32,26 +33,28 @@ async fn orders_go_alone_and_exactly_once() {
     assert_eq!(seen, expected);
 }
 
-#[tokio::test]
-async fn a_trunk_that_fell_silent_costs_one_try_and_is_then_replaced() {
-    let node = Node::named("a").await;
-    let mut config = config(&[&node]);
-    config.try_timeout = Duration::from_millis(300);
-    let front = Way::Trunk.with(config, &[&node]).await;
-    front.get("/").await;
-    let silent = node.seen()[0].trunk;
-    assert!(silent.is_some());
-    node.behave(move |seen| if seen.trunk == silent { Act::Hang } else { Act::ok("b") });
+#[test]
+fn a_trunk_that_fell_silent_costs_one_try_and_is_then_replaced() {
+    simulate(async {
+        let node = Node::named("a").await;
+        let mut config = config(&[&node]);
+        config.try_timeout = Duration::from_millis(300);
+        let front = Way::Trunk.with(config, &[&node]).await;
+        front.get("/").await;
+        let silent = node.seen()[0].trunk;
+        assert!(silent.is_some());
+        node.behave(move |seen| if seen.trunk == silent { Act::Hang } else { Act::ok("b") });
 
-    for _ in 0..5 {
+        for _ in 0..5 {
+            assert_eq!(front.post("/add_vote", "{}").await.text(), "b");
+        }
+        until_trunks_are_used(&front, 1).await;
         assert_eq!(front.post("/add_vote", "{}").await.text(), "b");
-    }
-    until_trunks_are_used(&front, 1).await;
-    assert_eq!(front.post("/add_vote", "{}").await.text(), "b");
-    let seen = node.seen().split_off(1);
-    assert_eq!(seen.iter().filter(|seen| seen.trunk == silent).count(), 1);
-    assert_eq!(seen[0].key(), seen[1].key());
-    assert_eq!(seen.last().unwrap().way(), Way::Trunk);
+        let seen = node.seen().split_off(1);
+        assert_eq!(seen.iter().filter(|seen| seen.trunk == silent).count(), 1);
+        assert_eq!(seen[0].key(), seen[1].key());
+        assert_eq!(seen.last().unwrap().way(), Way::Trunk);
+    });
 }
 
 #[tokio::test]

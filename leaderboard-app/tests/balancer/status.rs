@@ -8,6 +8,7 @@ use tokio::task::JoinSet;
 
 use crate::fake::{Act, Node, Seen};
 use crate::front::{Front, config};
+use crate::worlds::simulate;
 
 fn describe(seen: &Seen) -> Act {
     match seen.target.as_str() {
@@ -43,30 +44,34 @@ async fn the_overview_gathers_what_every_node_says() {
     assert!(overview["balancer"]["uptime_ms"].is_u64());
 }
 
-#[tokio::test]
-async fn an_overview_does_not_wait_for_a_node_that_hangs() {
-    let nodes = [Node::start(|_| Act::Hang).await, Node::start(describe).await];
-    let mut config = config(&nodes.each_ref());
-    config.probe_timeout = Duration::from_millis(200);
-    let front = Front::with(config).await;
-    let overview = front.get("/lb/cluster").await.json();
-    assert_eq!(overview["nodes"][0]["reachable"], false);
-    assert!(overview["nodes"][0]["error"].as_str().unwrap().contains("no answer within"));
-    assert_eq!(overview["nodes"][1]["cluster"]["term"], 3);
+#[test]
+fn an_overview_does_not_wait_for_a_node_that_hangs() {
+    simulate(async {
+        let nodes = [Node::start(|_| Act::Hang).await, Node::start(describe).await];
+        let mut config = config(&nodes.each_ref());
+        config.probe_timeout = Duration::from_millis(200);
+        let front = Front::with(config).await;
+        let overview = front.get("/lb/cluster").await.json();
+        assert_eq!(overview["nodes"][0]["reachable"], false);
+        assert!(overview["nodes"][0]["error"].as_str().unwrap().contains("no answer within"));
+        assert_eq!(overview["nodes"][1]["cluster"]["term"], 3);
+    });
 }
 
-#[tokio::test]
-async fn pages_that_poll_at_once_share_one_overview() {
-    let node = Node::start(describe).await;
-    let front = Arc::new(Front::before(&[&node]).await);
-    let mut pages = JoinSet::new();
-    for _ in 0..20 {
-        let front = Arc::clone(&front);
-        pages.spawn(async move { front.get("/lb/cluster").await.status });
-    }
-    assert_eq!(pages.join_all().await, [200; 20]);
-    let asked = node.seen().len();
-    assert!(asked < 20, "the node was asked {asked} times");
+#[test]
+fn pages_that_poll_at_once_share_one_overview() {
+    simulate(async {
+        let node = Node::start(describe).await;
+        let front = Arc::new(Front::before(&[&node]).await);
+        let mut pages = JoinSet::new();
+        for _ in 0..20 {
+            let front = Arc::clone(&front);
+            pages.spawn(async move { front.get("/lb/cluster").await.status });
+        }
+        assert_eq!(pages.join_all().await, [200; 20]);
+        let asked = node.seen().len();
+        assert!(asked < 20, "the node was asked {asked} times");
+    });
 }
 
 #[tokio::test]

@@ -10,6 +10,7 @@ use tokio::sync::mpsc;
 
 use crate::fake::{Node, Probes, stream, within};
 use crate::front::{Front, config};
+use crate::worlds::simulate;
 
 /// Longer than the request timeout in the configuration of [`following`].
 const LONG: Duration = Duration::from_millis(600);
@@ -23,9 +24,8 @@ async fn following() -> (Node, Front, mpsc::Sender<Bytes>, Incoming) {
     config.probe_timeout = LONG;
     let front = Front::with(config).await;
     feed.send("first".into()).await.unwrap();
-    let url = format!("http://{}/v1/boards/b/stream", front.address);
-    let request = Request::get(url).body(Full::default()).unwrap();
-    let mut body = within("the head", front.client.request(request)).await.unwrap().into_body();
+    let request = Request::get("/v1/boards/b/stream").body(Full::default()).unwrap();
+    let mut body = front.send(request).await.into_body();
     assert_eq!(piece(&mut body).await.unwrap(), "first");
     (node, front, feed, body)
 }
@@ -36,26 +36,32 @@ async fn piece(body: &mut Incoming) -> Option<Bytes> {
     Some(frame.into_data().expect("no trailers"))
 }
 
-#[tokio::test]
-async fn they_outlive_all_timeouts_and_end_with_the_balancer() {
-    let (_node, mut front, feed, mut body) = following().await;
-    tokio::time::sleep(LONG).await;
-    feed.send("second".into()).await.unwrap();
-    assert_eq!(piece(&mut body).await.unwrap(), "second");
-    front.stop();
-    assert_eq!(piece(&mut body).await, None);
+#[test]
+fn they_outlive_all_timeouts_and_end_with_the_balancer() {
+    simulate(async {
+        let (_node, mut front, feed, mut body) = following().await;
+        tokio::time::sleep(LONG).await;
+        feed.send("second".into()).await.unwrap();
+        assert_eq!(piece(&mut body).await.unwrap(), "second");
+        front.stop();
+        assert_eq!(piece(&mut body).await, None);
+    });
 }
 
-#[tokio::test]
-async fn they_end_with_their_node() {
-    let (mut node, _front, _feed, mut body) = following().await;
-    node.kill().await;
-    assert_eq!(piece(&mut body).await, None);
+#[test]
+fn they_end_with_their_node() {
+    simulate(async {
+        let (mut node, _front, _feed, mut body) = following().await;
+        node.kill().await;
+        assert_eq!(piece(&mut body).await, None);
+    });
 }
 
-#[tokio::test]
-async fn they_end_when_their_node_hangs() {
-    let (node, _front, _feed, mut body) = following().await;
-    node.answer_probes(Probes::Silent);
-    assert_eq!(piece(&mut body).await, None);
+#[test]
+fn they_end_when_their_node_hangs() {
+    simulate(async {
+        let (node, _front, _feed, mut body) = following().await;
+        node.answer_probes(Probes::Silent);
+        assert_eq!(piece(&mut body).await, None);
+    });
 }

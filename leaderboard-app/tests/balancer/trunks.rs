@@ -30,18 +30,18 @@ pub(crate) enum Way {
     Trunk,
 }
 
-/// Turns each function that takes a [`Way`] into two tests.
+/// Turns each function that takes a [`Way`] into two tests, for a function of `worlds`.
 macro_rules! both_ways {
-    ($($test:ident),+ $(,)?) => {$(
+    ($runner:ident: $($test:ident),+ $(,)?) => {$(
         mod $test {
-            #[tokio::test]
-            async fn alone() {
-                super::$test(crate::trunks::Way::Alone).await;
+            #[test]
+            fn alone() {
+                crate::worlds::$runner(super::$test(crate::trunks::Way::Alone));
             }
 
-            #[tokio::test]
-            async fn on_a_trunk() {
-                super::$test(crate::trunks::Way::Trunk).await;
+            #[test]
+            fn on_a_trunk() {
+                crate::worlds::$runner(super::$test(crate::trunks::Way::Trunk));
             }
         }
     )+};

@@ -1,0 +1,34 @@
+//! Where a test runs: on virtual time if it waits for timeouts, or else on the system's sockets.
+
+use std::time::Duration;
+
+use raft_testkit::World;
+
+/// Runs a test on the system.
+pub(crate) fn run(test: impl Future<Output = ()>) {
+    tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(test);
+}
+
+/// Runs a test, with its balancers and fake nodes, on one simulated machine.
+pub(crate) fn simulate(test: impl Future<Output = ()> + 'static) {
+    World::run(seed(), async |world| in_world(&world, test).await);
+}
+
+/// `SEED=7` runs the tests in another world.
+pub(crate) fn seed() -> u64 {
+    std::env::var("SEED").map_or(1, |seed| seed.parse().unwrap())
+}
+
+/// Runs a test on a new machine of this world.
+pub(crate) async fn in_world(world: &World, test: impl Future<Output = ()> + 'static) {
+    let machine = world.machine("front");
+    let mut task = machine.spawn(test);
+    let end = loop {
+        match world.timeout(Duration::from_millis(1), &mut task).await {
+            Some(end) => break end,
+            // A packet on the loopback interface does not wake its machine, but a new task does.
+            None => drop(machine.spawn(async {})),
+        }
+    };
+    assert!(end.is_some(), "{}", world.take_panics().concat());
+}
