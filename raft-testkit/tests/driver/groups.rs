@@ -76,7 +76,7 @@ fn lead(group: &Node, leader: usize) {
     until("the node to know it", || group.handle.leader() == Some(id(leader)));
 }
 
-/// The syncs of the shared disk, the syncs that the groups requested, and the batches that they wrote.
+/// The syncs of the shared disk, the syncs that the groups requested, and their batches.
 fn syncs((host, groups): &(Hosted, [Node; 2])) -> [u64; 3] {
     let batches = groups.iter().map(|group| group.status().log.stats.batches).sum();
     let stats = host.disk_stats();

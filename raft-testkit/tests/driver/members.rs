@@ -35,9 +35,7 @@ fn voters(cluster: &Cluster) -> Vec<u64> {
 fn a_node_joins_catches_up_votes_and_another_one_goes() {
     simulate(|| {
         let mut cluster = three_and_one();
-        for _ in 0..100 {
-            cluster.propose(1, 1).expect("nothing is broken");
-        }
+        cluster.node(1).count(100);
         let there = cluster.address(4);
         cluster.leading().add_member(id(4), &there).expect("it is added");
         cluster.leading().add_member(id(4), &there).expect("adding it again changes nothing");
@@ -164,9 +162,10 @@ fn a_learner_that_has_not_caught_up_is_not_promoted() {
         let cluster = three_and_one();
         cluster.propose(1, 1).expect("nothing is broken");
         let there = cluster.address(4);
-        let at = cluster.leading();
-        at.add_member(id(4), &there).expect("it is added");
-        let ends = at.within(Duration::from_millis(300)).promote(id(4));
+        let ends = cluster.leading().call(async move |at, timeout| {
+            at.add_member(id(4), &there, timeout).await.expect("it is added");
+            at.promote(id(4), Duration::from_millis(300)).await
+        });
         assert_eq!(ends, Err(OrderError::NotCaughtUp { id: id(4), lag: Lag::Silent }));
         assert_eq!(voters(&cluster), [1, 2, 3]);
     });
@@ -242,7 +241,7 @@ fn a_node_that_was_removed_says_so_at_once() {
         let mut cluster = Cluster::started(3);
         cluster.propose(1, 1).expect("nothing is broken");
         let remove = |cluster: &Cluster, gone| {
-            cluster.leading().remove_member(id(gone)).expect("it is removed")
+            cluster.leading().remove_member(id(gone)).expect("it is removed");
         };
         cluster.until_named();
         // A node that was down learns of its removal when the others refuse it.

@@ -19,9 +19,7 @@ fn a_peer_that_accepts_and_says_nothing_delays_nobody() {
         cluster.machine(3).spawn(black_hole);
         cluster.start(1);
         cluster.start(2);
-        for sum in 1..=200 {
-            assert_eq!(cluster.propose(1, 1), Ok(sum));
-        }
+        cluster.node(1).count(200);
         let leader = cluster.leading();
         let links = leader.status().peers;
         let link = links.iter().find(|link| link.id == id(3)).expect("it is a member");

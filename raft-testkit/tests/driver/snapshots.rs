@@ -21,7 +21,7 @@ fn who_was_away_for_long_fetches_a_snapshot() {
         });
         cluster.node(away).count(10);
         assert_eq!(cluster.agreed_state(), (1_110, 1_110));
-        // The restored node is a full member: without another node its vote is needed, and it can lead.
+        // The restored node is a full member: its vote is needed now, and it can lead.
         cluster.kill(at);
         cluster.leader();
         cluster.node(away).count(10);

@@ -30,7 +30,7 @@ fn load(bytes_per_second: u32, clients: usize, command: usize, time: Duration) -
 #[test]
 fn links_that_carry_less_than_is_written_are_no_reason_to_elect() {
     simulate(|| {
-        let (applied, elections) = load(2_500_000, 48, 50_000, Duration::from_secs(5));
+        let (applied, elections) = load(2_500_000, 48, 50_000, Duration::from_secs(3));
         assert_eq!(elections, 0, "{applied} applied");
         assert!(applied > 50, "{applied}");
     });

@@ -40,16 +40,12 @@ fn a_node_without_its_disk_is_kept_out(by_one_that_had_a_snapshot: bool) {
 
 #[test]
 fn a_node_that_lost_its_disk_is_kept_out_by_one_that_was_away() {
-    simulate(|| {
-        a_node_without_its_disk_is_kept_out(false);
-    });
+    simulate(|| a_node_without_its_disk_is_kept_out(false));
 }
 
 #[test]
 fn a_node_that_lost_its_disk_is_kept_out_by_one_that_had_a_snapshot() {
-    simulate(|| {
-        a_node_without_its_disk_is_kept_out(true);
-    });
+    simulate(|| a_node_without_its_disk_is_kept_out(true));
 }
 
 /// A cluster of one grows to three, and then its first node is replaced under the same id. The
