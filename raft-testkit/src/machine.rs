@@ -243,9 +243,9 @@ impl Machine {
         }
     }
 
-    pub(crate) fn step(&self) {
+    pub(crate) fn step(&self, idle_until: Duration) {
         let now = self.0.shared.now.get();
-        self.run(|process| process.step(now));
+        self.run(|process| process.step(now, idle_until));
         if self.control(|control| control.has_lost_power) {
             tracing::info!("{} loses its power", self.name());
             self.power_off();

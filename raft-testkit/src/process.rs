@@ -24,10 +24,6 @@ use crate::threads::Threads;
 /// The unit of time: that of tokio's timers.
 pub(crate) const TICK: Duration = Duration::from_millis(1);
 
-/// tokio does not tell when its next timer is due, so a process to which nothing happens runs this
-/// often. Its timers fire at the right time by its own clock; only its packets leave later.
-const IDLE_INTERVAL: Duration = Duration::from_millis(10);
-
 /// The wall clock at the beginning of every world: noon on 5 January 2026.
 const EPOCH: Duration = Duration::from_secs(1_767_614_400);
 
@@ -167,12 +163,13 @@ impl Process {
         self.time = until;
     }
 
-    /// Runs tasks and threads in the tick that begins now.
-    pub(crate) fn step(&mut self, now: Duration) {
+    /// Runs tasks and threads in the tick that begins now. If nothing happens, the next step is at
+    /// `idle_until`.
+    pub(crate) fn step(&mut self, now: Duration, idle_until: Duration) {
         self.run_tasks(now + TICK);
         let _entered = (self.enter(), self.runtime.enter());
         let wait = self.system.threads.run().map(|at| at.saturating_duration_since(Instant::now()));
-        self.due = self.time + wait.unwrap_or(Duration::MAX).min(IDLE_INTERVAL);
+        self.due = wait.map_or(idle_until, |wait| idle_until.min(self.time.saturating_add(wait)));
     }
 
     /// Skips the time up to now, in which the process did not run. The monotonic clock misses it if

@@ -20,8 +20,8 @@ use crate::machine::{Machine, Shared};
 use crate::process::TICK;
 use crate::trace::Trace;
 
-/// How often the test looks at what it waits for, unless that is a time.
-const POLL_INTERVAL: Duration = Duration::from_millis(10);
+/// See [`World::set_idle_interval`].
+const IDLE_INTERVAL: Duration = Duration::from_millis(10);
 
 /// A test that takes longer waits for something that will not happen.
 const TIME_MAX: Duration = Duration::from_secs(3600);
@@ -39,6 +39,7 @@ struct State {
     machines: RefCell<Vec<Machine>>,
     /// When the test must be polled next.
     test_due: Cell<Duration>,
+    idle_interval: Cell<Duration>,
 }
 
 impl World {
@@ -66,7 +67,13 @@ impl World {
             trace,
         };
         let (machines, test_due) = Default::default();
-        let world = Self(Rc::new(State { shared: shared.into(), seed, machines, test_due }));
+        let world = Self(Rc::new(State {
+            shared: shared.into(),
+            seed,
+            machines,
+            test_due,
+            idle_interval: IDLE_INTERVAL.into(),
+        }));
         // Caught, because the threads of the machines cannot be unwound during another panic.
         let outcome = catch_unwind(AssertUnwindSafe(|| world.block_on(test(world.clone()))));
         world.0.machines.take().iter().for_each(Machine::kill);
@@ -80,7 +87,7 @@ impl World {
         let mut test = pin!(test);
         loop {
             if self.0.test_due.get() <= self.now() {
-                self.0.test_due.set(self.now() + POLL_INTERVAL);
+                self.0.test_due.set(self.idle_until());
                 let mut context = Context::from_waker(Waker::noop());
                 if let Poll::Ready(value) = test.as_mut().poll(&mut context) {
                     let panics = self.take_panics();
@@ -112,8 +119,9 @@ impl World {
             machines.iter().filter(|it| it.ip() == packet.dst).for_each(Machine::wake);
             fabric.borrow().deliver(packet);
         }
+        let idle_until = self.idle_until();
         let is_due = |machine: &&Machine| machine.due().is_some_and(|due| due <= now.get());
-        machines.iter().filter(is_due).for_each(Machine::step);
+        machines.iter().filter(is_due).for_each(|machine| machine.step(idle_until));
         let end = now.get() + TICK;
         let mut fabric = fabric.borrow_mut();
         fabric.collect(end);
@@ -121,6 +129,21 @@ impl World {
         let next = next.fold(self.0.test_due.get(), Duration::min).max(end);
         now.set(Duration::from_millis(next.as_nanos().div_ceil(TICK.as_nanos()) as u64));
         trace.lines().now = now.get();
+    }
+
+    /// The next multiple of the idle interval, so that all that are idle share one step.
+    fn idle_until(&self) -> Duration {
+        let interval = self.0.idle_interval.get().as_millis();
+        Duration::from_millis(((self.now().as_millis() / interval + 1) * interval) as u64)
+    }
+
+    /// Sets how often a process runs if no packet arrives, and how often the test looks at what it
+    /// waits for; 10 ms unless set. A longer time makes the simulation faster.
+    ///
+    /// tokio does not tell when its next timer is due. Timers still fire at the right time by the
+    /// clock of their process, but the packets that they cause leave up to this much later.
+    pub fn set_idle_interval(&self, interval: Duration) {
+        self.0.idle_interval.set(interval.max(TICK));
     }
 
     /// The virtual time since the beginning.
@@ -152,7 +175,7 @@ impl World {
     /// Lets time pass until the condition holds.
     pub async fn until(&self, mut condition: impl FnMut() -> bool) {
         while !condition() {
-            self.sleep(POLL_INTERVAL).await;
+            self.sleep(self.idle_until() - self.now()).await;
         }
     }
 

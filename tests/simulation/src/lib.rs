@@ -1,3 +1,15 @@
-//! A deterministic simulation of the whole leaderboard service.
+#![doc = include_str!("../README.md")]
 
+pub mod campaign;
 pub mod clients;
+mod cluster;
+mod kinds;
+mod nemesis;
+mod operator;
+mod oracles;
+mod scenario;
+mod server;
+mod site;
+
+pub use kinds::Kind;
+pub use scenario::{Report, run};

@@ -1,0 +1,76 @@
+//! Many seeds, on several threads.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::Mutex;
+use std::time::Duration;
+
+use raft_env::sync::lock;
+
+use crate::kinds::Kind;
+use crate::scenario::{Report, run};
+
+/// The sum of the runs.
+#[derive(Debug, Default)]
+#[non_exhaustive]
+pub struct Campaign {
+    /// How many seeds have run.
+    pub seeds: u64,
+    /// Their virtual time.
+    pub time: Duration,
+    /// How often each kind of thing happened.
+    pub kinds: BTreeMap<Kind, u64>,
+    /// The operations of the clients, by kind and outcome.
+    pub operations: BTreeMap<&'static str, u64>,
+    /// The violation of each seed that has failed.
+    pub failures: BTreeMap<u64, String>,
+}
+
+impl Campaign {
+    /// Runs the seeds in order, until so many have failed. Calls `on_end` after each.
+    pub fn run(
+        seeds: Range<u64>,
+        threads: usize,
+        failures_max: usize,
+        on_end: impl Fn(u64, &Report) + Sync,
+    ) -> Self {
+        let (seeds, total) = (Mutex::new(seeds), Mutex::new(Self::default()));
+        let next = || lock(&seeds).next().filter(|_| lock(&total).failures.len() < failures_max);
+        std::thread::scope(|scope| {
+            for _ in 0..threads {
+                scope.spawn(|| {
+                    while let Some(seed) = next() {
+                        let report = run(seed, false);
+                        on_end(seed, &report);
+                        lock(&total).add(seed, report);
+                    }
+                });
+            }
+        });
+        std::mem::take(&mut lock(&total))
+    }
+
+    fn add(&mut self, seed: u64, report: Report) {
+        self.seeds += 1;
+        self.time += report.time;
+        for (kind, count) in report.kinds {
+            *self.kinds.entry(kind).or_default() += count;
+        }
+        for (operation, count) in report.operations {
+            *self.operations.entry(operation).or_default() += count;
+        }
+        self.failures.extend(report.violation.map(|violation| (seed, violation)));
+    }
+
+    /// The kinds that have never happened.
+    #[must_use]
+    pub fn missing(&self) -> Vec<Kind> {
+        Kind::ALL.iter().filter(|kind| !self.kinds.contains_key(kind)).copied().collect()
+    }
+}
+
+/// The command that shows the trace of a seed.
+#[must_use]
+pub fn replay_command(seed: u64) -> String {
+    format!("cargo run --release --bin simulate-service -- --replay {seed}")
+}

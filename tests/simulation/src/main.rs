@@ -1,0 +1,96 @@
+//! Runs seeds of the simulation of the whole service.
+
+use std::io::Write as _;
+use std::num::NonZeroUsize;
+use std::process::ExitCode;
+use std::time::Instant;
+
+use clap::Parser;
+use indicatif::{ProgressBar, ProgressStyle};
+use service_simulation::campaign::{Campaign, replay_command};
+
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
+/// How much of the trace of the first failure is shown.
+const LINES_SHOWN: usize = 60;
+
+/// Runs the whole service in a simulation, under random faults, and checks its promises
+#[derive(Parser)]
+#[command(name = "simulate-service")]
+struct Args {
+    /// How many seeds to run
+    #[arg(long, default_value_t = 200)]
+    seeds: u64,
+    /// The first seed
+    #[arg(long, default_value_t = 1)]
+    from: u64,
+    /// How many seeds run at once [default: the number of processors]
+    #[arg(long)]
+    threads: Option<NonZeroUsize>,
+    /// Go on after a seed has failed
+    #[arg(long)]
+    keep_going: bool,
+    /// Fail if a kind of fault has never happened
+    #[arg(long)]
+    all_kinds: bool,
+    /// Print the whole trace of this seed
+    #[arg(long, value_name = "SEED", conflicts_with_all = ["seeds", "from"])]
+    replay: Option<u64>,
+    /// Add the debug messages to the trace
+    #[arg(long, requires = "replay")]
+    verbose: bool,
+}
+
+fn main() -> ExitCode {
+    let args = Args::parse();
+    if !raft_testkit::World::IS_DETERMINISTIC {
+        eprintln!("warning: seeds do not replay, because RUSTFLAGS lacks `--cfg tokio_unstable`");
+    }
+    let has_passed = args.replay.map_or_else(|| campaign(&args), |seed| replay(seed, args.verbose));
+    if has_passed { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+}
+
+fn replay(seed: u64, is_verbose: bool) -> bool {
+    let report = service_simulation::run(seed, is_verbose);
+    let verdict = report.violation.as_deref().unwrap_or("all promises hold");
+    // If the reader has closed the pipe, it has read enough.
+    let _ = writeln!(std::io::stdout(), "{}seed {seed}: {verdict}", report.trace);
+    report.violation.is_none()
+}
+
+fn campaign(args: &Args) -> bool {
+    let threads = args.threads.or_else(|| std::thread::available_parallelism().ok());
+    let (threads, begin) = (threads.map_or(1, NonZeroUsize::get), Instant::now());
+    let style = ProgressStyle::with_template("{bar:40} {pos}/{len} seeds, {eta} left");
+    let bar = ProgressBar::new(args.seeds).with_style(style.expect("the template is valid"));
+    let (seeds, failures_max) = (
+        args.from..args.from.saturating_add(args.seeds),
+        if args.keep_going { usize::MAX } else { 1 },
+    );
+    let campaign = Campaign::run(seeds, threads, failures_max, |seed, report| {
+        bar.inc(1);
+        let Some(violation) = &report.violation else { return };
+        let shown = if args.keep_going { 0 } else { LINES_SHOWN };
+        let hidden = report.trace.lines().count().saturating_sub(shown);
+        let end: String = report.trace.split_inclusive('\n').skip(hidden).collect();
+        let replay = replay_command(seed);
+        bar.suspend(|| println!("{end}seed {seed}: {violation}\nthe whole trace: {replay}\n"));
+    });
+    bar.finish_and_clear();
+    let (Campaign { seeds, time, kinds, operations, failures, .. }, took) =
+        (&campaign, begin.elapsed());
+    println!("kinds: {kinds:?}\noperations: {operations:?}");
+    let speed = time.as_secs_f64() / took.as_secs_f64() / threads as f64;
+    println!(
+        "{seeds} seeds, {} failed: {} simulated minutes in {took:.0?}, {speed:.0} times real time on each of {threads} threads",
+        failures.len(),
+        time.as_secs() / 60
+    );
+    let missing = campaign.missing();
+    if args.all_kinds && !missing.is_empty() {
+        println!("these have never happened: {missing:?}; run more seeds");
+        return false;
+    }
+    failures.is_empty()
+}

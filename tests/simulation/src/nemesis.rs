@@ -1,0 +1,328 @@
+//! Faults of machines and of the network. Each ends after a while, and loses no synced data.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use raft_testkit::{Dns, Link, Machine};
+use raft_wal::sim::Fault as DiskFault;
+
+use crate::cluster::{Cluster, Servers};
+use crate::kinds::Kind;
+use crate::server::Server;
+use crate::site::Site;
+
+/// A fault that has not ended.
+struct Fault {
+    kind: Kind,
+    until: Duration,
+    /// The server that it keeps from working.
+    victim: Option<Rc<Server>>,
+    links: Vec<(Machine, Machine, Link)>,
+    undo: Box<dyn FnOnce()>,
+}
+
+pub(crate) struct Nemesis {
+    site: Rc<Site>,
+    kinds: Vec<Kind>,
+    /// Nodes of another cluster.
+    strangers: Servers,
+    faults: Vec<Fault>,
+}
+
+impl Nemesis {
+    pub(crate) fn new(site: &Rc<Site>, strangers: Servers) -> Self {
+        Self { kinds: site.swarm(Kind::FAULTS), site: Rc::clone(site), strangers, faults: vec![] }
+    }
+
+    /// Begins and ends faults for this long. Those that have not ended then stay.
+    pub(crate) async fn rage(&mut self, cluster: &Cluster, time: Duration) {
+        let site = Rc::clone(&self.site);
+        let (end, pause_max) = (site.world.now() + time, site.number(400..=6000));
+        let mut next = site.world.now();
+        while site.world.now() < end {
+            let now = site.world.now();
+            self.end_where(|fault| fault.until <= now);
+            if now >= next {
+                self.strike(cluster);
+                next = now + site.time(50..=pause_max);
+            }
+            let wake = self.faults.iter().map(|it| it.until).fold(next.min(end), Duration::min);
+            site.world.sleep(wake.saturating_sub(now)).await;
+        }
+    }
+
+    /// Ends the faults of these servers, and of the links between them. A service must live with a
+    /// wrong clock and a slow name server, so those stay.
+    pub(crate) fn spare(&mut self, core: &[Rc<Server>]) {
+        let is_inside = |machine: &Machine| core.iter().any(|it| it.machine == *machine);
+        for fault in &mut self.faults {
+            fault.links.retain(|(from, to, _)| !(is_inside(from) && is_inside(to)));
+        }
+        self.end_where(|fault| fault.victim.as_ref().is_some_and(|it| core.contains(it)));
+        self.set_links();
+    }
+
+    /// Ends the faults of the links between these two.
+    pub(crate) fn spare_link(&mut self, a: &Server, b: &Server) {
+        let is_end = |machine: &Machine| [&a.machine, &b.machine].contains(&machine);
+        for fault in &mut self.faults {
+            fault.links.retain(|(from, to, _)| !(is_end(from) && is_end(to)));
+        }
+        self.set_links();
+    }
+
+    /// Turns these servers off, each for a random time.
+    pub(crate) fn power_off_all(&mut self, servers: &[Rc<Server>]) {
+        servers.iter().for_each(|it| self.power_off(Kind::PowerCut, it));
+    }
+
+    pub(crate) fn end_all(&mut self) {
+        self.end_where(|_| true);
+    }
+
+    /// Whether the server has a fault, or is the sender on a faulty link.
+    pub(crate) fn afflicts(&self, server: &Server) -> bool {
+        self.faults.iter().any(|fault| {
+            fault.victim.as_deref() == Some(server)
+                || fault.links.first().is_some_and(|(from, ..)| *from == server.machine)
+        })
+    }
+
+    /// Whether a fault keeps the server from answering anybody.
+    pub(crate) fn has_silenced(&self, server: &Server) -> bool {
+        let is_halted = server.has_process() && !server.machine.is_running();
+        let is_halt = |fault: &Fault| {
+            matches!(fault.kind, Kind::Pause | Kind::Suspend)
+                && fault.victim.as_deref() == Some(server)
+        };
+        server.holds.get() > 0 || is_halted && self.faults.iter().any(is_halt)
+    }
+
+    fn end_where(&mut self, ends: impl Fn(&Fault) -> bool) {
+        let ended: Vec<_> = self.faults.extract_if(.., |fault| ends(fault)).collect();
+        for Fault { kind, victim, undo, .. } in ended {
+            tracing::info!("fault ends: {kind:?} {victim:?}");
+            undo();
+        }
+        self.set_links();
+    }
+
+    fn set_links(&self) {
+        self.site.world.heal();
+        for (from, to, link) in self.faults.iter().flat_map(|fault| &fault.links) {
+            self.site.world.set_link(from, to, *link);
+        }
+    }
+
+    fn strike(&mut self, cluster: &Cluster) {
+        let site = Rc::clone(&self.site);
+        let Some(kind) = site.pick(&self.kinds) else { return };
+        let servers = if site.one_in(4) { cluster.servers() } else { cluster.nodes() };
+        let servers: Servers = servers.into_iter().filter(|it| !it.is_retired.get()).collect();
+        let leader = last_leader(&site, &servers).filter(|_| site.one_in(2));
+        let Some(victim) = leader.clone().or_else(|| site.pick(&servers)) else { return };
+        let before = self.faults.len();
+        self.strike_machine(kind, &victim);
+        self.strike_disk(kind, &victim);
+        self.strike_links(kind, &victim, cluster);
+        self.strike_names(kind, &victim, cluster);
+        if kind == Kind::Blackout {
+            site.bootable()
+                .iter()
+                .filter(|_| site.one_in(2))
+                .for_each(|it| it.is_enabled.set(true));
+            let hit = [cluster.servers(), site.retired()].concat();
+            hit.iter().filter(|_| !site.one_in(6)).for_each(|it| self.power_off(kind, it));
+        }
+        if self.faults.len() > before {
+            site.count(kind);
+            leader.inspect(|_| site.count(Kind::LeaderHit));
+        }
+    }
+
+    fn begin(&mut self, kind: Kind, victim: Option<&Rc<Server>>, undo: impl FnOnce() + 'static) {
+        let time = self.site.time(100..=25_000);
+        tracing::info!("fault: {kind:?} {victim:?} for {time:?}");
+        let (until, victim) = (self.site.world.now() + time, victim.cloned());
+        self.faults.push(Fault { kind, until, victim, links: vec![], undo: Box::new(undo) });
+    }
+
+    /// Keeps the supervisor from starting the server.
+    fn hold(&mut self, kind: Kind, victim: &Rc<Server>) {
+        let server = Rc::clone(victim);
+        server.holds.update(|holds| holds + 1);
+        self.begin(kind, Some(victim), move || server.holds.update(|holds| holds - 1));
+    }
+
+    fn power_off(&mut self, kind: Kind, victim: &Rc<Server>) {
+        victim.machine.power_off();
+        self.hold(kind, victim);
+    }
+
+    fn strike_machine(&mut self, kind: Kind, victim: &Rc<Server>) {
+        let (site, machine) = (Rc::clone(&self.site), victim.machine.clone());
+        match kind {
+            Kind::Kill => {
+                machine.kill();
+                self.hold(kind, victim);
+            }
+            Kind::PowerCut => self.power_off(kind, victim),
+            Kind::Pause | Kind::Suspend if machine.is_running() => {
+                if kind == Kind::Pause {
+                    machine.pause()
+                } else {
+                    machine.suspend()
+                }
+                self.begin(kind, Some(victim), move || machine.resume());
+            }
+            Kind::StateMachineStall if victim.id != 0 => {
+                machine.stall_threads(Some("apply"));
+                self.begin(kind, Some(victim), move || machine.stall_threads(None));
+            }
+            Kind::ClockJump => {
+                let offset = site.time(100..=3_000_000_000).as_millis() as i64;
+                machine.set_clock_offset_ms(if site.one_in(2) { offset } else { -offset });
+                self.begin(kind, None, move || machine.set_clock_offset_ms(0));
+            }
+            Kind::RetiredBoots => {
+                let Some(retired) = site.pick(&site.bootable()) else { return };
+                retired.is_enabled.set(true);
+                // Mostly nobody notices it.
+                let is_noticed = site.one_in(3);
+                self.begin(kind, None, move || {
+                    if is_noticed {
+                        retired.retire();
+                    }
+                });
+            }
+            _ => {}
+        }
+    }
+
+    fn strike_disk(&mut self, kind: Kind, victim: &Rc<Server>) {
+        let (machine, disk) = (victim.machine.clone(), victim.machine.disk());
+        match kind {
+            _ if victim.id == 0 => {}
+            Kind::PowerCutInWrite => {
+                machine.power_off_after(self.site.number(0..=30) as u32);
+                self.begin(kind, None, || ());
+            }
+            Kind::DiskFull => {
+                victim.has_disk_trouble.set(true);
+                disk.set_capacity(Some(disk.used_bytes() + self.site.number(0..=8192)));
+                self.begin(kind, Some(victim), move || disk.set_capacity(None));
+            }
+            Kind::DiskSlow => {
+                victim.has_disk_trouble.set(true);
+                machine.set_sync_time(Some(self.site.time(20..=80_000)));
+                self.begin(kind, Some(victim), move || machine.set_sync_time(None));
+            }
+            Kind::DiskError => {
+                victim.has_disk_trouble.set(true);
+                disk.inject(DiskFault::Error, self.site.number(0..=30));
+                self.begin(kind, Some(victim), move || disk.clear_faults());
+            }
+            _ => {}
+        }
+    }
+
+    fn strike_links(&mut self, kind: Kind, victim: &Rc<Server>, cluster: &Cluster) {
+        let site = Rc::clone(&self.site);
+        let mut machines: Vec<_> = cluster.servers().iter().map(|it| it.machine.clone()).collect();
+        machines.push(site.office.clone());
+        let (own, sends) = (&victim.machine, !site.one_in(3));
+        let link = match kind {
+            Kind::Partition | Kind::OneWayPartition | Kind::PartialPartition => Link::CUT,
+            Kind::Delay => Link::delayed(site.time(5..=2000)),
+            Kind::LowBandwidth => Link::throttled(site.number(2_000..=100_000) as u32),
+            Kind::LargePacketsLost => Link::with_mtu(site.number(1000..=1450) as u32),
+            _ => return,
+        };
+        let is_inside = |it: &&Machine| *it == own || kind == Kind::Partition && site.one_in(3);
+        let side: Vec<_> = machines.iter().filter(is_inside).collect();
+        let mut pairs = Vec::new();
+        for &inside in &side {
+            for outside in machines.iter().filter(|it| !side.contains(it)) {
+                let (out, back) = ((inside, outside), (outside, inside));
+                match kind {
+                    Kind::Partition => pairs.extend([out, back]),
+                    Kind::PartialPartition if site.one_in(2) => pairs.extend([out, back]),
+                    Kind::PartialPartition => {}
+                    Kind::Delay | Kind::LowBandwidth if site.one_in(2) => pairs.extend([out, back]),
+                    _ => pairs.push(if sends { out } else { back }),
+                }
+            }
+        }
+        self.begin(kind, None, || ());
+        tracing::info!("{link:?} on {pairs:?}");
+        if let Some(fault) = self.faults.last_mut() {
+            fault.links =
+                pairs.iter().map(|&(from, to)| (from.clone(), to.clone(), link)).collect();
+        }
+        self.set_links();
+    }
+
+    fn strike_names(&mut self, kind: Kind, victim: &Rc<Server>, cluster: &Cluster) {
+        let (site, server) = (Rc::clone(&self.site), Rc::clone(victim));
+        // A balancer cannot know its cluster if strangers have half of its addresses.
+        let nodes = cluster.members.borrow().clone();
+        let may_pass = nodes.len() >= 3
+            && nodes.contains(victim)
+            && cluster.next_members.borrow().is_none()
+            && cluster.trusted().len() == nodes.len();
+        match kind {
+            Kind::SlowDns if cluster.uses_dns => {
+                let dns = Dns::Slow(site.time(200..=6400));
+                let machines: Vec<_> =
+                    cluster.servers().iter().map(|it| it.machine.clone()).collect();
+                machines.iter().for_each(|it| it.set_dns(dns));
+                self.begin(kind, None, move || {
+                    machines.iter().for_each(|it| it.set_dns(Dns::Healthy))
+                });
+            }
+            Kind::FailingDns if cluster.uses_dns => {
+                victim.machine.set_dns(Dns::Failing);
+                self.begin(kind, Some(victim), move || server.machine.set_dns(Dns::Healthy));
+            }
+            Kind::NamePasses if cluster.uses_dns && may_pass => {
+                let others = [nodes, self.strangers.clone(), site.retired()].concat();
+                let Some(other) = site.pick(&others).filter(|it| it != victim) else { return };
+                tracing::info!("{} leads to {other}", victim.host);
+                site.world.set_name(&victim.host, other.machine.ip());
+                victim.impostors.update(|count| count + 1);
+                self.begin(kind, Some(victim), move || {
+                    if !server.is_retired.get() {
+                        site.world.set_name(&server.host, server.home.get());
+                    }
+                    server.impostors.update(|count| count - 1);
+                });
+            }
+            Kind::AddressPasses if may_pass => {
+                let stranger =
+                    site.pick(&self.strangers).filter(|it| it.machine.ip() == it.home.get());
+                let Some(stranger) = stranger else { return };
+                tracing::info!("{stranger} gets the address of {victim}");
+                victim.machine.power_off();
+                stranger.machine.move_to(victim.home.get());
+                stranger.is_enabled.set(true);
+                victim.holds.update(|count| count + 1);
+                victim.impostors.update(|count| count + 1);
+                self.begin(kind, Some(victim), move || {
+                    stranger.machine.move_to(stranger.home.get());
+                    server.holds.update(|count| count - 1);
+                    server.impostors.update(|count| count - 1);
+                });
+            }
+            _ => {}
+        }
+    }
+}
+
+/// The one of these servers that has last logged its election. Only to aim faults.
+fn last_leader(site: &Site, servers: &[Rc<Server>]) -> Option<Rc<Server>> {
+    let trace = site.world.trace();
+    trace.rmatch_indices(" leads term ").find_map(|(at, _)| {
+        let name = trace[..at].rsplit('\n').next()?.split_whitespace().nth(1)?;
+        servers.iter().find(|it| it.machine.name() == name).cloned()
+    })
+}

@@ -1,0 +1,244 @@
+//! The operator: does what the manual says, makes the mistakes of which it warns, and loses disks.
+//!
+//! Those losses are here and not among the other faults, because they must leave a majority.
+
+use std::cell::Cell;
+use std::rc::Rc;
+use std::time::Duration;
+
+use raft_wal::sim::Damage;
+
+use crate::cluster::{Cluster, Servers, endpoints, is_majority};
+use crate::kinds::Kind;
+use crate::server::Server;
+use crate::site::{Site, Violation};
+
+const VOTERS_MAX: usize = 5;
+
+/// `TimeoutStopSec` of the systemd units.
+const STOP_TIMEOUT: Duration = Duration::from_secs(30);
+
+pub(crate) struct Operator {
+    site: Rc<Site>,
+    kinds: Vec<Kind>,
+    /// While this is set, no procedure and no step of one begins.
+    pub(crate) is_frozen: Cell<bool>,
+}
+
+impl Operator {
+    pub(crate) fn new(site: &Rc<Site>) -> Self {
+        let kinds = site.swarm(Kind::PROCEDURES);
+        Self { site: Rc::clone(site), kinds, is_frozen: false.into() }
+    }
+
+    /// Whether this run restores a backup.
+    pub(crate) fn restores(&self) -> bool {
+        self.kinds.contains(&Kind::Restore) && self.site.one_in(3)
+    }
+
+    /// Does random procedures, and begins none after this time.
+    pub(crate) async fn work(&self, cluster: &Cluster, until: Duration) -> Result<(), Violation> {
+        let site = &self.site;
+        if cluster.members.borrow().len() == 1 {
+            self.pause(100..=3000).await;
+            self.add(cluster, None).await;
+            self.add(cluster, None).await;
+            site.count(Kind::GrowFromOne);
+        }
+        loop {
+            self.pause(200..=8000).await;
+            if site.world.now() >= until {
+                return Ok(());
+            }
+            let members = cluster.members.borrow().clone();
+            let (Some(kind), Some(node)) = (site.pick(&self.kinds), site.pick(&members)) else {
+                continue;
+            };
+            if self.perform(kind, cluster, &node).await? {
+                site.count(kind);
+            }
+        }
+    }
+
+    /// Returns whether the procedure was possible.
+    async fn perform(
+        &self,
+        kind: Kind,
+        cluster: &Cluster,
+        node: &Rc<Server>,
+    ) -> Result<bool, Violation> {
+        let (site, members) = (&self.site, cluster.members.borrow().clone());
+        let is_whole = members.iter().all(|it| it.is_sound.get() && it.impostors.get() == 0);
+        let may_change = is_whole && site.has_addresses();
+        match kind {
+            Kind::Add if may_change && members.len() < VOTERS_MAX => self.add(cluster, None).await,
+            Kind::Remove if may_change && members.len() >= 3 => {
+                self.remove(cluster, node).await;
+                self.dismiss(node);
+                if members.len() == 3 {
+                    self.pause(100..=5000).await;
+                    self.add(cluster, None).await;
+                }
+            }
+            Kind::LoseMachine | Kind::Wipe | Kind::DeleteDirectory | Kind::DamageDisk
+                if may_change && members.len() >= 3 =>
+            {
+                self.lose(kind, node);
+                self.pause(100..=12_000).await;
+                self.replace(cluster, node).await;
+            }
+            Kind::Move if may_change && cluster.uses_dns => {
+                let ip = site.address();
+                tracing::info!("{node} moves to {ip}");
+                node.machine.move_to(ip);
+                node.home.set(ip);
+                site.world.set_name(&node.host, ip);
+            }
+            Kind::RollingRestart => {
+                for server in site.shuffled(cluster.servers()) {
+                    self.restart(&server).await?;
+                    self.once(cluster, "status --wait 3s").await;
+                    self.pause(10..=500).await;
+                }
+            }
+            Kind::Transfer => drop(self.once(cluster, &format!("transfer {}", node.id)).await),
+            Kind::Snapshot => drop(self.once(cluster, "snapshot").await),
+            _ => return Ok(false),
+        }
+        Ok(true)
+    }
+
+    fn lose(&self, kind: Kind, node: &Server) {
+        tracing::info!("loss: {kind:?} {node}");
+        node.is_sound.set(false);
+        node.is_lost.set(kind != Kind::DamageDisk);
+        node.is_empty.set(matches!(kind, Kind::Wipe | Kind::DeleteDirectory));
+        match kind {
+            Kind::LoseMachine => node.retire(),
+            Kind::Wipe => node.machine.wipe(),
+            Kind::DeleteDirectory => {
+                node.is_deleted.set(true);
+                node.machine.delete_directory();
+            }
+            _ => {
+                let disk = node.machine.disk();
+                let Some(name) = self.site.pick(&disk.names()) else { return };
+                let bytes = disk.read(&name).map_or(0, |it| it.len() as u64);
+                let damage = Damage::random(bytes.max(1), self.site.world.random());
+                tracing::info!("{name}: {damage:?}");
+                disk.damage(&name, &damage);
+                if self.site.one_in(2) {
+                    node.machine.power_off();
+                }
+            }
+        }
+    }
+
+    /// "Replace a node" of the manual.
+    pub(crate) async fn replace(&self, cluster: &Cluster, old: &Rc<Server>) {
+        self.remove(cluster, old).await;
+        if !old.is_empty.get() || self.site.one_in(2) {
+            self.dismiss(old);
+            self.pause(10..=3000).await;
+            return self.add(cluster, Some(old)).await;
+        }
+        // The same machine. It may be waiting already, unless it has founded a cluster or has
+        // stopped.
+        let all = [cluster.members.borrow().clone(), vec![Rc::clone(old)]].concat();
+        if !old.command_line.borrow().contains(',') || !old.is_enabled.get() || old.is_deleted.get()
+        {
+            old.machine.wipe();
+            cluster.configure(old, &all, true);
+        }
+        old.is_sound.set(true);
+        old.is_lost.set(false);
+        old.is_empty.set(false);
+        old.is_deleted.set(false);
+        self.site.count(Kind::ReplaceSameNumber);
+        self.admit(cluster, old, all).await;
+    }
+
+    async fn remove(&self, cluster: &Cluster, node: &Rc<Server>) {
+        let rest = cluster.members.borrow().iter().filter(|it| *it != node).cloned().collect();
+        self.change(cluster, rest, &format!("members remove {}", node.id)).await;
+    }
+
+    /// Stops a node that was removed, or forgets to.
+    fn dismiss(&self, node: &Server) {
+        if node.is_retired.get() || node.is_empty.get() || !self.site.one_in(3) {
+            return node.retire();
+        }
+        self.site.count(Kind::RemovedKeepsRunning);
+        node.is_retired.set(true);
+    }
+
+    async fn add(&self, cluster: &Cluster, old: Option<&Rc<Server>>) {
+        let (site, members) = (&self.site, cluster.members.borrow().clone());
+        let unused: Vec<u64> = (1..=6).filter(|&id| members.iter().all(|it| it.id != id)).collect();
+        let same = old.map(|old| old.id).filter(|_| !site.one_in(4));
+        let id = same.or_else(|| site.pick(&unused)).expect("there are more numbers than voters");
+        same.inspect(|_| site.count(Kind::ReplaceSameNumber));
+        let node = match old.filter(|old| old.impostors.get() == 0 && site.one_in(2)) {
+            Some(old) => cluster.successor_of(id, old),
+            None => cluster.new_server(id),
+        };
+        let all = [members, vec![Rc::clone(&node)]].concat();
+        cluster.configure(&node, &all, !site.one_in(3));
+        self.admit(cluster, &node, all).await;
+    }
+
+    async fn admit(&self, cluster: &Cluster, node: &Server, all: Servers) {
+        // The command means whichever node answers there with this number.
+        let mut doubles = self.site.retired();
+        doubles.retain(|it| it.id == node.id && it.machine.ip() == node.home.get());
+        for double in &doubles {
+            double.retire();
+            double.holds.update(|holds| holds + 1);
+        }
+        node.is_enabled.set(true);
+        let line = format!("members add {} {} {}", node.id, node.raft(), node.http());
+        self.change(cluster, all, &line).await;
+        doubles.iter().for_each(|it| it.holds.update(|holds| holds - 1));
+    }
+
+    /// Repeats a command that changes the voters until it succeeds.
+    async fn change(&self, cluster: &Cluster, next: Servers, line: &str) {
+        let sound: Servers = next.iter().filter(|it| it.is_sound.get()).cloned().collect();
+        assert!(is_majority(&sound, &next), "the operator never gives up the majority");
+        cluster.next_members.replace(Some(next));
+        while !self.once(cluster, line).await {
+            self.site.wait(100..=2000).await;
+        }
+        cluster.members.replace(cluster.next_members.take().unwrap_or_default());
+        cluster.update_balancers();
+    }
+
+    /// Runs a command against a balancer or the nodes. Returns whether it has succeeded.
+    async fn once(&self, cluster: &Cluster, line: &str) -> bool {
+        let site = &self.site;
+        let servers =
+            if site.one_in(2) { cluster.balancers.borrow().clone() } else { cluster.trusted() };
+        let line = format!("{line} --endpoints {}", endpoints(&site.shuffled(servers)));
+        site.command(&site.office, &line).await.exit_code == 0
+    }
+
+    /// Stops a process as systemd does. The supervisor starts the next one.
+    async fn restart(&self, server: &Server) -> Result<(), Violation> {
+        tracing::info!("{server} gets SIGTERM");
+        server.terminate();
+        let mut left = STOP_TIMEOUT;
+        while server.is_terminating() {
+            const STEP: Duration = Duration::from_millis(50);
+            self.site.world.sleep(STEP).await;
+            if server.machine.is_running() {
+                left = left.checked_sub(STEP).ok_or_else(|| format!("{server} does not stop"))?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn pause(&self, millis: std::ops::RangeInclusive<u64>) {
+        self.site.wait(millis).await;
+        self.site.world.until(|| !self.is_frozen.get()).await;
+    }
+}

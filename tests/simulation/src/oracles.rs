@@ -1,0 +1,181 @@
+//! Liveness, honesty and agreement, judged by answers to requests and by exit codes.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use futures_util::future::select_all;
+
+use crate::clients::History;
+use crate::cluster::{Cluster, Servers, endpoints, is_majority};
+use crate::kinds::Kind;
+use crate::nemesis::Nemesis;
+use crate::server::{HTTP_PORT, Server};
+use crate::site::{Site, Violation};
+
+/// How soon a write must succeed once a majority is healthy, whatever is wrong with the others. It
+/// covers a restart, a slow name server, the backoff of connections and the watchdog of a leader.
+pub(crate) const LIVENESS_BOUND: Duration = Duration::from_secs(20);
+
+/// For how long writes must have failed before `status` has to say so.
+const OUTAGE: Duration = Duration::from_secs(8);
+
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Tries large writes at all these servers, again and again. Returns whether one succeeds in time.
+async fn writes_within(site: &Site, cluster: &Cluster, at: &[Rc<Server>], time: Duration) -> bool {
+    let write_at = |server: &Rc<Server>| {
+        let endpoint = address(server);
+        Box::pin(async move {
+            loop {
+                let (history, endpoint) = (cluster.history.clone(), endpoint.clone());
+                let probe = async move { history.probe_large(&endpoint, PROBE_TIMEOUT).await };
+                if site.observer.spawn(probe).await == Some(true) {
+                    return;
+                }
+                site.world.sleep(Duration::from_millis(500)).await;
+            }
+        })
+    };
+    let any = select_all(at.iter().map(write_at));
+    site.world.timeout(time, any).await.is_some()
+}
+
+fn address(server: &Server) -> String {
+    format!("{}:{HTTP_PORT}", server.home.get())
+}
+
+/// Heals a random majority, and a balancer with its links, and no more. Writes must then succeed at
+/// some node, and at that balancer.
+pub(crate) async fn check_liveness(
+    site: &Site,
+    cluster: &Cluster,
+    nemesis: &mut Nemesis,
+) -> Result<(), Violation> {
+    let configurations = cluster.configurations();
+    let mut core: Servers = cluster.nodes().into_iter().filter(|it| it.is_sound.get()).collect();
+    // Either the faulty nodes stay so, or others take their place and the majority has to do with
+    // nodes that have missed much.
+    let (mut order, swaps) = (site.shuffled(core.clone()), site.one_in(2));
+    order.sort_by_key(|it| nemesis.afflicts(it) == swaps);
+    for node in order {
+        let without: Servers = core.iter().filter(|it| **it != node).cloned().collect();
+        if configurations.iter().all(|voters| is_majority(&without, voters)) {
+            core = without;
+        }
+    }
+    let balancers = Vec::from_iter(site.pick(&cluster.balancers.borrow()));
+    tracing::info!("liveness: {core:?} and {balancers:?} are healthy");
+    if swaps {
+        let mut hit = cluster.nodes();
+        hit.retain(|it| !core.contains(it) || site.one_in(2));
+        nemesis.power_off_all(&hit);
+    }
+    nemesis.spare(&core);
+    for node in cluster.nodes() {
+        balancers.iter().for_each(|it| nemesis.spare_link(it, &node));
+    }
+    nemesis.spare(&balancers);
+    site.count(Kind::LivenessCheck);
+    if !writes_within(site, cluster, &cluster.trusted(), LIVENESS_BOUND).await {
+        return Err(format!("liveness: {core:?} are healthy, but no write succeeds"));
+    }
+    // A leader that its followers hear may still be out of reach under its name.
+    let is_reachable = cluster.nodes().iter().all(|it| it.impostors.get() == 0);
+    if is_reachable && !writes_within(site, cluster, &balancers, LIVENESS_BOUND).await {
+        return Err(format!(
+            "liveness: {core:?} are healthy, but no write succeeds at {balancers:?}"
+        ));
+    }
+    Ok(())
+}
+
+/// While the faults stay as they are, `status` must fail if a voter is gone or no write succeeds.
+pub(crate) async fn check_honesty(
+    site: &Site,
+    cluster: &Cluster,
+    nemesis: &Nemesis,
+) -> Result<(), Violation> {
+    let servers = [cluster.trusted(), cluster.balancers.borrow().clone()].concat();
+    let Some(asked) = site.pick(&servers) else { return Ok(()) };
+    let status = format!("status --endpoints {}", address(&asked));
+    let is_gone = |node: &Rc<Server>| {
+        cluster.configurations().iter().all(|voters| voters.contains(node))
+            && (node.is_lost.get() || nemesis.has_silenced(node))
+    };
+    if let Some(gone) = cluster.nodes().into_iter().find(is_gone) {
+        site.count(Kind::GoneVoterCheck);
+        site.world.sleep(Duration::from_secs(2)).await;
+        if site.command(&site.observer, &status).await.exit_code == 0 && is_gone(&gone) {
+            return Err(format!("honesty: {gone} is gone, but `{status}` succeeds"));
+        }
+    } else if !writes_within(site, cluster, &cluster.trusted(), OUTAGE).await {
+        site.count(Kind::OutageCheck);
+        let is_well = site.command(&site.observer, &status).await.exit_code == 0;
+        if is_well && !writes_within(site, cluster, &cluster.trusted(), OUTAGE).await {
+            return Err(format!("honesty: no write succeeds, but `{status}` does"));
+        }
+    }
+    Ok(())
+}
+
+/// Without faults, all members must catch up and agree, and explain all that the clients saw.
+pub(crate) async fn check_outcome(site: &Site, cluster: &Cluster) -> Result<(), Violation> {
+    let stopped = site.world.timeout(3 * LIVENESS_BOUND, cluster.stop_clients()).await;
+    stopped.ok_or("liveness: without faults, a client gets no certain answer")?;
+    let members = cluster.members.borrow().clone();
+    // After a clock was ahead, `status` asks for this, which works once the nodes see it corrected.
+    site.world.sleep(Duration::from_secs(5)).await;
+    site.command(&site.observer, &format!("boards reset-time --endpoints {}", endpoints(&members)))
+        .await;
+    let status = format!("status --wait 1m --endpoints {}", endpoints(&members));
+    let ended = site.command(&site.observer, &status).await;
+    if ended.exit_code != 0 {
+        return Err(format!("recovery: without faults, `{status}` fails: {}", ended.output));
+    }
+    check_replicas(site, &cluster.history, &members, None).await?;
+    check_agreement(site, &cluster.history, &members).await?;
+    check_history(&cluster.history)
+}
+
+/// Judges a history. One that the checker cannot decide does not pass.
+pub(crate) fn check_history(history: &History) -> Result<(), Violation> {
+    history.check()?;
+    let is_decided = history.stats().get("undecided").is_none_or(|count| *count == 0);
+    is_decided.then_some(()).ok_or("the history has too many unknown outcomes to check".into())
+}
+
+/// Compares the own states of the nodes. A late copy of a write may still arrive, so it tries again.
+async fn check_agreement(
+    site: &Site,
+    history: &History,
+    nodes: &[Rc<Server>],
+) -> Result<(), Violation> {
+    let mut states = Vec::new();
+    for _ in 0..5 {
+        states.clear();
+        for node in nodes {
+            let (history, endpoint) = (history.clone(), address(node));
+            states.push(site.observer.spawn(async move { history.dump(&endpoint).await }).await);
+        }
+        if states.iter().all(|state| matches!(state, Some(Ok(_))) && *state == states[0]) {
+            return Ok(());
+        }
+        site.world.sleep(Duration::from_secs(1)).await;
+    }
+    Err(format!("agreement: {nodes:?} have these states: {states:#?}"))
+}
+
+/// Reads everything at each node into the history, as of the ticks `during` if given.
+pub(crate) async fn check_replicas(
+    site: &Site,
+    history: &History,
+    nodes: &[Rc<Server>],
+    during: Option<(u64, u64)>,
+) -> Result<(), Violation> {
+    for node in nodes {
+        let (history, endpoint) = (history.clone(), address(node));
+        let read = site.observer.spawn(async move { history.read_all(&endpoint, during).await });
+        read.await.unwrap_or(Ok(())).map_err(|why| format!("the last reads at {node}: {why}"))?;
+    }
+    Ok(())
+}

@@ -1,0 +1,232 @@
+//! One run: a cluster is set up, lives through faults and procedures, and is checked.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::time::Duration;
+
+use futures_util::future::{Either, select, try_join};
+use raft_testkit::World;
+
+use crate::clients::History;
+use crate::cluster::{Cluster, endpoints, peer_list};
+use crate::kinds::Kind;
+use crate::nemesis::Nemesis;
+use crate::operator::Operator;
+use crate::oracles::{
+    LIVENESS_BOUND, check_history, check_honesty, check_liveness, check_outcome, check_replicas,
+};
+use crate::site::{Site, Violation};
+
+/// For how long faults and procedures begin.
+const FAULTY_TIME: Duration = Duration::from_secs(60);
+
+/// How often the supervisors look at their processes.
+const SUPERVISION_INTERVAL: Duration = Duration::from_millis(50);
+
+/// The outcome of a run.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Report {
+    /// The promise that was broken.
+    pub violation: Option<String>,
+    /// All that was logged. The last line has a digest of all traffic.
+    pub trace: String,
+    /// The virtual time that the run took.
+    pub time: Duration,
+    /// How often each kind of thing happened.
+    pub kinds: BTreeMap<Kind, u64>,
+    /// The operations of the clients, by kind and outcome.
+    pub operations: BTreeMap<&'static str, u64>,
+}
+
+/// Runs the service in the world of this seed. A verbose trace has the debug messages too.
+#[must_use]
+pub fn run(seed: u64, is_verbose: bool) -> Report {
+    World::run(seed, async |world| {
+        if is_verbose {
+            world.trace_verbosely();
+        }
+        let (site, history) = (Rc::new(Site::new(world.clone())), History::new("a"));
+        world.set_idle_interval(Duration::from_millis(if site.one_in(8) { 10 } else { 50 }));
+        let outcome =
+            match select(Box::pin(live(&site, &history)), Box::pin(supervise(&site))).await {
+                Either::Left((outcome, _)) => outcome.err(),
+                Either::Right((violation, _)) => Some(violation),
+            };
+        let panic = world.take_panics().into_iter().next();
+        tracing::info!("traffic: {:016x}", world.traffic_digest());
+        Report {
+            violation: panic.or(outcome),
+            trace: world.trace(),
+            time: world.now(),
+            kinds: site.counts.take(),
+            operations: history.stats(),
+        }
+    })
+}
+
+/// Starts and restarts the processes, until one ends without a reason.
+async fn supervise(site: &Site) -> Violation {
+    loop {
+        let servers = site.servers.borrow().clone();
+        if let Err(violation) =
+            servers.iter().try_for_each(|it| it.supervise(&site.world, &servers))
+        {
+            return violation;
+        }
+        if let Some(panic) = site.world.take_panics().into_iter().next() {
+            return panic;
+        }
+        let past = site.world.now().as_millis() % SUPERVISION_INTERVAL.as_millis();
+        site.world.sleep(SUPERVISION_INTERVAL - Duration::from_millis(past as u64)).await;
+    }
+}
+
+async fn live(site: &Rc<Site>, history: &History) -> Result<(), Violation> {
+    let size = site.pick(&[1, 3, 3, 3, 4, 5]).unwrap_or_default();
+    let cluster = Cluster::new(site, "game", &Vec::from_iter(1..=size), history.clone());
+    let mut strangers = Vec::new();
+    if site.one_in(3) {
+        site.count(Kind::SecondCluster);
+        let ids = if site.one_in(4) { vec![1, 2, 3] } else { vec![site.number(1..=3)] };
+        strangers = Cluster::new(site, "game", &ids, History::new("x")).members.take();
+        for stranger in &strangers {
+            stranger.is_enabled.set(true);
+            stranger.is_sound.set(false); // It may stop when a node takes it for a lost member.
+        }
+    }
+    let (mut nemesis, operator) = (Nemesis::new(site, strangers), Operator::new(site));
+    launch(site, &cluster).await?;
+    if !operator.restores() {
+        return endure(site, &cluster, &mut nemesis, &operator, FAULTY_TIME).await;
+    }
+    endure_faults(site, &cluster, &mut nemesis, &operator, FAULTY_TIME / 2).await?;
+    let restored = restore(site, &cluster, &mut nemesis, &operator).await?;
+    endure(site, &restored, &mut nemesis, &operator, FAULTY_TIME / 2).await
+}
+
+/// Starts nodes, balancers and clients.
+async fn launch(site: &Site, cluster: &Rc<Cluster>) -> Result<(), Violation> {
+    for node in site.shuffled(cluster.nodes()) {
+        node.is_enabled.set(true);
+        site.wait(1..=500).await;
+    }
+    (0..site.number(1..=2)).for_each(|_| cluster.add_balancer());
+    cluster.start_clients();
+    if cluster.trusted().len() == cluster.nodes().len() {
+        // Until then, a founder that loses its disk or its place is no member to replace.
+        let status = format!("status --wait 20s --endpoints {}", endpoints(&cluster.nodes()));
+        let ended = site.command(&site.observer, &status).await;
+        (ended.exit_code == 0)
+            .then_some(())
+            .ok_or(format!("no cluster forms: {}", ended.output))?;
+    }
+    Ok(())
+}
+
+async fn endure(
+    site: &Site,
+    cluster: &Cluster,
+    nemesis: &mut Nemesis,
+    operator: &Operator,
+    time: Duration,
+) -> Result<(), Violation> {
+    endure_faults(site, cluster, nemesis, operator, time).await?;
+    check_outcome(site, cluster).await
+}
+
+/// Faults and procedures at the same time, with checks between. At the end all faults have ended.
+async fn endure_faults(
+    site: &Site,
+    cluster: &Cluster,
+    nemesis: &mut Nemesis,
+    operator: &Operator,
+    time: Duration,
+) -> Result<(), Violation> {
+    let until = site.world.now() + time;
+    let faults = async {
+        while site.world.now() < until {
+            nemesis.rage(cluster, site.time(1000..=16_000)).await;
+            operator.is_frozen.set(true);
+            if site.one_in(3) {
+                check_honesty(site, cluster, nemesis).await?;
+            }
+            check_liveness(site, cluster, nemesis).await?;
+            operator.is_frozen.set(false);
+        }
+        nemesis.end_all();
+        Ok::<_, Violation>(())
+    };
+    let both = try_join(faults, operator.work(cluster, until));
+    let ended = site.world.timeout(time + 10 * LIVENESS_BOUND, both).await;
+    ended.ok_or("liveness: without faults, a procedure of the manual does not end")?.map(drop)
+}
+
+/// Saves a backup. Returns the ticks between which it was taken.
+async fn save(site: &Site, cluster: &Cluster, name: &str) -> Result<(u64, u64), Violation> {
+    let line = format!("backup save $BACKUPS/{name} --endpoints {}", endpoints(&cluster.servers()));
+    let deadline = site.world.now() + LIVENESS_BOUND;
+    while site.world.now() < deadline {
+        let begin = cluster.history.tick();
+        if site.command(&site.observer, &line).await.exit_code == 0 {
+            return Ok((begin, cluster.history.tick()));
+        }
+        site.wait(200..=1000).await;
+    }
+    Err(format!("liveness: without faults, `{line}` fails"))
+}
+
+/// "Restore" of the manual. The new cluster must have the state as of the backup.
+async fn restore(
+    site: &Rc<Site>,
+    old: &Cluster,
+    nemesis: &mut Nemesis,
+    operator: &Operator,
+) -> Result<Rc<Cluster>, Violation> {
+    let first = ("first", save(site, old, "first").await?);
+    site.wait(100..=5000).await;
+    let second = ("second", save(site, old, "second").await?);
+    let ((right, taken), (wrong, _)) =
+        if site.one_in(2) { (first, second) } else { (second, first) };
+    check_outcome(site, old).await?;
+    old.servers().iter().for_each(|it| it.retire());
+    site.count(Kind::Restore);
+    let name = "second";
+    let new = Cluster::new(site, name, &[1, 2, 3], History::new("b").without_default_board());
+    let nodes = new.nodes();
+    let odd = site.pick(&nodes).filter(|_| site.one_in(2));
+    for node in &nodes {
+        let is_odd = odd.as_ref() == Some(node);
+        node.is_sound.set(!is_odd);
+        node.is_lost.set(is_odd);
+        if is_odd {
+            site.count(Kind::RestoreFromOtherBackup);
+        }
+        if is_odd && site.one_in(3) {
+            node.is_empty.set(true);
+            continue;
+        }
+        let (file, id, peers) = (if is_odd { wrong } else { right }, node.id, peer_list(&nodes));
+        let line = format!(
+            "backup restore $BACKUPS/{file} --cluster {name} --id {id} --data-dir /data --peers {peers}"
+        );
+        node.claim_address(&site.servers.borrow());
+        let ended = site.command(&node.machine, &line).await;
+        (ended.exit_code == 0).then_some(()).ok_or(format!("`{line}` fails: {}", ended.output))?;
+        node.machine.kill();
+    }
+    launch(site, &new).await?;
+    check_liveness(site, &new, nemesis).await?;
+    nemesis.end_all();
+    site.world.sleep(Duration::from_secs(5)).await;
+    check_replicas(site, &old.history, &new.trusted(), Some(taken)).await?;
+    // It should answer nothing.
+    let _ = check_replicas(site, &old.history, odd.as_slice(), Some(taken)).await;
+    check_history(&old.history).map_err(|why| format!("after the restore: {why}"))?;
+    if let Some(odd) = odd {
+        check_honesty(site, &new, nemesis).await?;
+        let replaced = site.world.timeout(3 * LIVENESS_BOUND, operator.replace(&new, &odd)).await;
+        replaced.ok_or("liveness: a node that was restored wrongly cannot be replaced")?;
+    }
+    Ok(new)
+}

@@ -1,0 +1,194 @@
+//! A machine that runs a node or a balancer, under a supervisor like the systemd units of the manual.
+
+use std::cell::{Cell, RefCell};
+use std::fmt;
+use std::net::IpAddr;
+use std::rc::Rc;
+use std::time::Duration;
+
+use futures_util::FutureExt as _;
+use leaderboard_app::cli::{Embedded, run_embedded};
+use raft_testkit::{Machine, Task, World};
+use tokio::sync::oneshot;
+
+/// `RestartSec` of the units.
+const RESTART_DELAY: Duration = Duration::from_secs(1);
+
+/// The exit codes after which the units do not restart.
+const BAD_USAGE: u8 = 2;
+const REFUSED_FOR_SAFETY: u8 = 3;
+const DISK_FAILURE: u8 = 4;
+
+pub(crate) const HTTP_PORT: u16 = 8081;
+pub(crate) const RAFT_PORT: u16 = 7081;
+
+struct Process {
+    ended: Task<Embedded>,
+    terminate: Option<oneshot::Sender<()>>,
+}
+
+pub(crate) struct Server {
+    pub(crate) machine: Machine,
+    /// The number of the node; 0 for a balancer.
+    pub(crate) id: u64,
+    /// The name or the address by which others know it.
+    pub(crate) host: String,
+    /// Its address, unless it has borrowed another one.
+    pub(crate) home: Cell<IpAddr>,
+    pub(crate) command_line: RefCell<String>,
+    /// Whether the supervisor starts it.
+    pub(crate) is_enabled: Cell<bool>,
+    /// How many faults keep it down.
+    pub(crate) holds: Cell<u32>,
+    /// The operator believes that it is gone.
+    pub(crate) is_retired: Cell<bool>,
+    /// Its directory is the one with which it became a member, and undamaged.
+    pub(crate) is_sound: Cell<bool>,
+    /// Its directory is not that one at all.
+    pub(crate) is_lost: Cell<bool>,
+    /// It has lost its directory, and starts with a new one.
+    pub(crate) is_empty: Cell<bool>,
+    /// A process may still run on a directory that was deleted.
+    pub(crate) is_deleted: Cell<bool>,
+    /// Its disk has been full, or has failed.
+    pub(crate) has_disk_trouble: Cell<bool>,
+    /// How many faults have given its name or address to another.
+    pub(crate) impostors: Cell<u32>,
+    process: RefCell<Option<Process>>,
+    not_before: Cell<Duration>,
+}
+
+impl Server {
+    pub(crate) fn new(machine: Machine, id: u64, host: String) -> Rc<Self> {
+        Rc::new(Self {
+            home: Cell::new(machine.ip()),
+            machine,
+            id,
+            host,
+            command_line: RefCell::default(),
+            is_enabled: Cell::new(false),
+            holds: Cell::new(0),
+            is_retired: Cell::new(false),
+            is_sound: Cell::new(true),
+            is_lost: Cell::new(false),
+            is_empty: Cell::new(false),
+            is_deleted: Cell::new(false),
+            has_disk_trouble: Cell::new(false),
+            impostors: Cell::new(0),
+            process: RefCell::default(),
+            not_before: Cell::default(),
+        })
+    }
+
+    pub(crate) fn http(&self) -> String {
+        format!("{}:{HTTP_PORT}", self.host)
+    }
+
+    pub(crate) fn raft(&self) -> String {
+        format!("{}:{RAFT_PORT}", self.host)
+    }
+
+    pub(crate) fn has_process(&self) -> bool {
+        self.process.borrow().is_some()
+    }
+
+    pub(crate) fn is_terminating(&self) -> bool {
+        self.process.borrow().as_ref().is_some_and(|it| it.terminate.is_none())
+    }
+
+    /// Sends `SIGTERM`.
+    pub(crate) fn terminate(&self) {
+        let terminate = self.process.borrow_mut().as_mut().and_then(|it| it.terminate.take());
+        drop(terminate);
+    }
+
+    /// Turns the machine off for good, as the operator believes.
+    pub(crate) fn retire(&self) {
+        self.is_retired.set(true);
+        self.is_enabled.set(false);
+        self.machine.power_off();
+    }
+
+    /// Notes the end of the process, and starts one if that is due. `others` may have its address.
+    ///
+    /// # Errors
+    /// If the process has ended without a reason.
+    pub(crate) fn supervise(&self, world: &World, others: &[Rc<Self>]) -> Result<(), String> {
+        let ended =
+            self.process.borrow_mut().as_mut().and_then(|it| (&mut it.ended).now_or_never());
+        if let Some(ended) = ended {
+            let was_terminated = self.is_terminating();
+            self.process.take();
+            if let Some(ended) = ended {
+                self.machine.kill();
+                self.on_exit(world, &ended, was_terminated)?;
+            }
+        }
+        let is_due = self.holds.get() == 0 && world.now() >= self.not_before.get();
+        if self.is_enabled.get() && is_due && !self.has_process() && self.claim_address(others) {
+            self.start();
+        }
+        Ok(())
+    }
+
+    fn on_exit(&self, world: &World, ended: &Embedded, was_terminated: bool) -> Result<(), String> {
+        let (code, output) = (ended.exit_code, ended.output.trim_end());
+        tracing::info!("{self} exits with {code}: {output}");
+        if code != 0 {
+            self.not_before.set(world.now() + RESTART_DELAY);
+        }
+        if matches!(code, BAD_USAGE | REFUSED_FOR_SAFETY) {
+            self.is_enabled.set(false);
+        }
+        let is_excused = match code {
+            0 => was_terminated,
+            DISK_FAILURE if self.has_disk_trouble.get() => true,
+            REFUSED_FOR_SAFETY | DISK_FAILURE => !self.is_sound.get() || self.is_retired.get(),
+            _ => false,
+        };
+        is_excused.then_some(()).ok_or_else(|| format!("{self} exits with {code}: {output}"))
+    }
+
+    /// Turns off a retired machine that has the address. Returns whether the address is free.
+    pub(crate) fn claim_address(&self, others: &[Rc<Self>]) -> bool {
+        let has_it = |other: &&Rc<Self>| {
+            other.machine != self.machine
+                && other.machine.is_on()
+                && other.machine.ip() == self.machine.ip()
+        };
+        match others.iter().find(has_it) {
+            Some(other) if other.is_retired.get() && !self.is_retired.get() => {
+                other.retire();
+                true
+            }
+            other => other.is_none(),
+        }
+    }
+
+    fn start(&self) {
+        let line = self.command_line.borrow();
+        tracing::info!("{self} starts at {}: {line}", self.machine.ip());
+        let (terminate, terminated) = oneshot::channel();
+        let args = line.split(' ').map(Into::into).collect();
+        let ended = self.machine.spawn(run_embedded(args, terminated.map(drop)));
+        self.process.replace(Some(Process { ended, terminate: Some(terminate) }));
+    }
+}
+
+impl PartialEq for Server {
+    fn eq(&self, other: &Self) -> bool {
+        self.machine == other.machine
+    }
+}
+
+impl fmt::Display for Server {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.machine.name())
+    }
+}
+
+impl fmt::Debug for Server {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, f)
+    }
+}
