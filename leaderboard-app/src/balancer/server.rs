@@ -42,7 +42,7 @@ const ADDED_HEADERS: usize = 7;
 #[derive(Debug)]
 struct Shared {
     config: BalancerConfig,
-    forwarder: Forwarder,
+    forwarder: Arc<Forwarder>,
     status: Status,
     guard: Arc<Guard>,
     bodies: Arc<Bodies>,
@@ -86,7 +86,7 @@ pub(super) async fn serve(
         drain_timeout: config.drain_timeout,
     };
     let shared = Arc::new(Shared {
-        forwarder: Forwarder::new(nodes, client, &config),
+        forwarder: Arc::new(Forwarder::new(nodes, client, &config)),
         status: Status::new(&config),
         guard: Arc::clone(&guard),
         bodies: Bodies::new(config.bodies_bytes_max),
@@ -94,9 +94,9 @@ pub(super) async fn serve(
         stopping: stop.subscribe(),
         config,
     });
-    let polling = Arc::clone(&shared);
-    followers
-        .spawn(async move { polling.forwarder.watch_leader(polling.config.probe_timeout).await });
+    // Not all of `shared`: the drain lasts until nothing watches `stop`.
+    let (forwarder, timeout) = (Arc::clone(&shared.forwarder), shared.config.probe_timeout);
+    followers.spawn(async move { forwarder.watch_leader(timeout).await });
     let client = move |client| ClientHandler::new(&shared, client);
     server::serve(listener, guard, limits, client, stop, shutdown).await;
 }

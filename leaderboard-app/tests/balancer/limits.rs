@@ -223,7 +223,7 @@ async fn what_is_in_flight_is_finished_before_the_end(way: Way) {
     let (feed, streaming) = stream();
     let node = Node::start(streaming).await;
     let mut config = config(&[&node]);
-    config.drain_timeout = Duration::from_secs(1);
+    config.drain_timeout = Duration::from_secs(60 * 60);
     let mut front = way.with(config, &[&node]).await;
     let idle = connect(front.address).await.unwrap();
     let mut raw = Raw::connect(front.address).await;
@@ -238,7 +238,7 @@ async fn what_is_in_flight_is_finished_before_the_end(way: Way) {
     feed.send(Bytes::from("second")).await.unwrap();
     drop(feed);
     assert!(raw.until_closed().await.contains("second"));
-    front.ended().await;
+    within("the end, without the drain timeout", front.ended()).await;
     drop(idle);
 }
 
