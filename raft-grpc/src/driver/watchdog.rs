@@ -132,6 +132,24 @@ impl Watchdog {
         }
         self.has_outlasted_all(standstill, now).then_some(Stall::Commit)
     }
+
+    /// Whether a leader with this stall should step down. The others must be a majority, because a
+    /// shorter log does not get its vote. A voter that it does not hear may still reach them.
+    fn should_step_down(&self, stall: Stall, now: Moment, status: &Status) -> bool {
+        let Some(standstill) = self.commit else { return false };
+        let others_are = |able: &dyn Fn(NodeId) -> bool| {
+            status.membership.is_quorum(|id| id != status.id && able(id))
+        };
+        let has_waited = self.has_outlasted_all(standstill, now);
+        if stall == Stall::Replication {
+            return others_are(&|id| has_waited || is_active(status, id));
+        }
+        // The entries may only be slow, so this is not tried again and again.
+        let is_due = self.deposed_at.is_none_or(|at| now.since(at) >= PROBATION);
+        let stores =
+            |id| status.peers.iter().any(|it| it.id == id && it.match_index > status.commit);
+        is_due && others_are(&|id| stores(id) || !is_active(status, id))
+    }
 }
 
 /// Whether this peer answers the heartbeats of the leader.
@@ -152,11 +170,9 @@ impl Driver {
         let node = status.id;
         self.publisher.set_stall(stall.or(ahead.as_ref().map(|_| Stall::Apply)));
 
-        // The others must be a majority: a shorter log does not get this node's vote.
-        let can_be_replaced = status.membership.is_quorum(|id| is_active(&status, id));
-        if stall == Some(Stall::Replication) && can_be_replaced {
+        if let Some(stall) = stall.filter(|&it| self.watchdog.should_step_down(it, now, &status)) {
             tracing::warn!(%node, "steps down, so that a node whose entries get through leads");
-            self.publisher.count_step_down(Stall::Replication);
+            self.publisher.count_step_down(stall);
             self.node.step_down(now);
             // The others take this node for alive for one more election timeout.
             self.watchdog.deposed_at = Some(now.after(self.watchdog.election_timeout));

@@ -54,7 +54,7 @@ impl StatusGauges {
             labels,
         };
         gauges.tell_stall(None);
-        for cause in &STALL_CAUSES[..2] {
+        for cause in STALL_CAUSES {
             gauges.step_downs(cause).increment(0);
         }
         gauges

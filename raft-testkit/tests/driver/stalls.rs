@@ -100,3 +100,17 @@ fn entry_that_is_slow_on_every_node_is_reported_and_causes_no_election() {
         assert_eq!(term(&cluster, leader), before);
     });
 }
+
+/// The follower that it hears refuses pre-votes while it has a leader.
+#[test]
+fn stalled_leader_that_hears_only_one_follower_steps_down() {
+    simulate(|| {
+        let cluster = Cluster::started(3);
+        assert_eq!(cluster.propose(1, 1), Ok(1));
+        let (old, unheard) = (cluster.leader(), cluster.follower());
+        cluster.set_links(Link::with_mtu(1450), |from, _| from == old);
+        world().cut(cluster.machine(old), cluster.machine(unheard));
+        let _stuck = cluster.node(old).submit(vec![0; 100_000].into());
+        assert_eq!(cluster.propose(cluster.successor(old), 1), Ok(2));
+    });
+}
