@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use http::Method;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::client::Client;
 use super::request_error::RequestError;
@@ -12,6 +12,8 @@ use super::view::{ClusterView, MemberView, Refusal, printable};
 use super::{Output, console, progress, say, survey};
 use crate::edge::address::NodeAddress;
 use crate::exit::{BAD_USAGE, FAILED, Failure};
+
+const MEMBERS: &str = "/v1/cluster/members";
 
 const HEAD: [&str; 8] = ["ID", "KIND", "LEADS", "RAFT", "HTTP", "MATCH", "LAG", "HEALTHY"];
 
@@ -88,8 +90,7 @@ pub(super) async fn add(
     }
     // Also for a member: the leader checks that the node at this address is that member.
     let body = json!({ "id": id, "raft": raft.as_str(), "http": http.as_str(), "learner": true });
-    let added =
-        client.operate(&Method::POST, "/v1/cluster/members", Some(&body), client.timeout).await;
+    let added = client.operate(&Method::POST, MEMBERS, Some(&body), client.timeout).await;
     added.map_err(|request_error| request_error.tell(client.guessing))?;
     if member.is_some_and(MemberView::votes) {
         return promote(client, id).await;
@@ -106,7 +107,7 @@ pub(super) async fn add(
          learner)"
     ));
     tokio::select! {
-        promoted = promote_when_ready(client, id) => promoted,
+        promoted = promote_when_ready(client, id, &body) => promoted,
         () = console::ctrl_c() => Err(interrupted(client, id).await),
     }
 }
@@ -174,8 +175,8 @@ async fn check_order(client: &Client, raft: &NodeAddress) -> Result<(), Failure>
     Err(Failure { exit_code: BAD_USAGE, message })
 }
 
-/// Repeats the promotion until it succeeds.
-async fn promote_when_ready(client: &Client, id: u64) -> Result<(), Failure> {
+/// Repeats the promotion until it succeeds. `addition` is the request that has added the learner.
+async fn promote_when_ready(client: &Client, id: u64, addition: &Value) -> Result<(), Failure> {
     let path = format!("/v1/cluster/members/{id}:promote");
     let mut told = String::new();
     loop {
@@ -187,7 +188,14 @@ async fn promote_when_ready(client: &Client, id: u64) -> Result<(), Failure> {
                 return Ok(());
             }
             // The request can be repeated until it succeeds or the operator interrupts it.
-            Err(RequestError::Refused(refusal)) if goes_on(&refusal) => refusal.detail,
+            Err(RequestError::Refused(refusal)) if goes_on(&refusal) => {
+                // The address is not in the log, so a new leader may lack it. The next promotion
+                // reports any error.
+                if refusal.code == "not_caught_up" {
+                    let _ = client.operate(&Method::POST, MEMBERS, Some(addition), limit).await;
+                }
+                refusal.detail
+            }
             Err(RequestError::Broken(why)) => why,
             Err(request_error) => return Err(request_error.tell(client.guessing)),
         };

@@ -1,7 +1,5 @@
 //! The [addresses of the members](Contacts), shared by the threads of a node and saved in a text
 //! file.
-//!
-//! The file is not synced to disk: after a power cut the node learns lost addresses again.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -9,6 +7,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError, mpsc};
 use std::time::Duration;
 
 use raft_core::{Contact, Contacts, DirectoryId, NodeId};
+use raft_env::sync::lock;
 use tokio::sync::watch;
 
 use crate::config::{is_note, is_sound};
@@ -22,6 +21,8 @@ pub(crate) use file::AddressFile;
 #[derive(Debug)]
 pub(crate) struct AddressBook {
     contacts: Mutex<Contacts>,
+    /// The addresses that an operator has given to this process. No announcement overrules them.
+    given: Mutex<BTreeMap<NodeId, String>>,
     saver: Saver,
     /// The number of changes.
     changes: watch::Sender<u64>,
@@ -42,7 +43,7 @@ impl AddressBook {
         };
         let contacts = Contacts::new(own, contact, configured.clone(), remembered, now_ms);
         let (saver, changes) = (Saver::start(own, file), watch::Sender::new(0));
-        let book = Self { contacts: Mutex::new(contacts), saver, changes };
+        let book = Self { contacts: Mutex::new(contacts), given: Mutex::default(), saver, changes };
         book.save(&book.contacts());
         book
     }
@@ -80,7 +81,17 @@ impl AddressBook {
 
     /// Sets the address and the note that an operator gave for a node.
     pub(crate) fn set(&self, id: NodeId, address: &str, note: &str) {
+        lock(&self.given).insert(id, address.to_owned());
         self.change(|contacts| contacts.set(id, address, note));
+    }
+
+    /// The address that was last [set](Self::set) for a node, while it is retained.
+    pub(crate) fn given(&self, id: NodeId) -> Option<String> {
+        lock(&self.given).get(&id).cloned()
+    }
+
+    pub(crate) fn retain_given(&self, which: impl Fn(NodeId) -> bool) {
+        lock(&self.given).retain(|&id, _| which(id));
     }
 
     /// Merges the addresses in the greeting of a node, and its own note.

@@ -114,7 +114,7 @@ pub(crate) async fn connect(
     peer: NodeId,
     failures: usize,
 ) -> Result<RaftClient<Channel>, LinkError> {
-    let address = identity.book.address(peer, failures).ok_or(LinkError::NoAddress)?;
+    let address = identity.address_of(peer, failures).ok_or(LinkError::NoAddress)?;
     connect_to(identity, peer, &address, KEEPALIVE_TIMEOUT).await
 }
 

@@ -266,6 +266,9 @@ impl Identity {
             }
             Refusal::of(process.id, self.id, why, !admission.may_be(process.id, process.directory))
         })?;
+        if admission.is_former_voter(greeting) && self.book.given(process.id).is_none() {
+            return Err(Refusal::NeverMet(process.id));
+        }
         self.visitors.check(process)
     }
 

@@ -404,7 +404,7 @@ impl LinkTask {
     ) -> Result<(PeerStream, Peer), LinkError> {
         let Self { identity, peer, report, .. } = self;
         let known = identity.book.address(*peer, 0).unwrap_or_default();
-        let address = identity.book.address(*peer, self.backoff.failures());
+        let address = identity.address_of(*peer, self.backoff.failures());
         report.address = address.ok_or(LinkError::NoAddress)?;
         let opened = open_peer_stream(identity, *peer, &report.address, keepalive, timer).await?;
         identity.book.found(*peer, &known, &report.address);

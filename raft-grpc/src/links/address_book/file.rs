@@ -36,20 +36,25 @@ impl AddressFile {
         String::from_utf8(bytes).map_err(io::Error::other)
     }
 
-    /// Replaces the file, so that a reader finds the old text or the new one.
+    /// Replaces the file, durably: the log has no addresses, and after a power cut of all nodes
+    /// nobody could tell them again.
     pub(super) fn write(&self, text: &str) -> io::Result<()> {
         let Some(disk) = &self.disk else {
             let temporary = self.dir.join(TEMPORARY);
             let mut options = File::options();
             options.write(true).create(true).truncate(true).mode(0o600);
-            options.open(&temporary)?.write_all(text.as_bytes())?;
-            return fs::rename(&temporary, self.path());
+            let mut file = options.open(&temporary)?;
+            file.write_all(text.as_bytes()).and_then(|()| file.sync_data())?;
+            fs::rename(&temporary, self.path())?;
+            return File::open(&self.dir)?.sync_all();
         };
         let _ = disk.remove(TEMPORARY); // If it stays, the next line fails.
         let (file, mut written) = (disk.create(TEMPORARY)?, 0);
         while written < text.len() {
             written += file.write_at(&text.as_bytes()[written..], written as u64)?;
         }
-        disk.rename(TEMPORARY, FILE)
+        file.sync()?;
+        disk.rename(TEMPORARY, FILE)?;
+        disk.sync_directory()
     }
 }

@@ -1,9 +1,11 @@
 //! Members that return with an empty directory, properly replaced or not, while others are down.
 
+use std::time::Duration;
+
 use raft_grpc::{Joining, LogIndex, RoleKind};
 
 use super::{add, catches_up, copy, join, make_leader, replace};
-use crate::harness::{Cluster, address, id, lines_with, simulate, until};
+use crate::harness::{Cluster, address, id, lines_with, simulate, until, world};
 
 /// One of three nodes is down while the others acknowledge writes. Then all nodes fail, one of the
 /// two loses its disk, and the other one restarts late. The first node and the one without its disk
@@ -157,5 +159,40 @@ fn a_second_process_on_a_copy_of_a_directory_is_kept_out() {
         let status = |number| cluster.node(number).status().raft;
         until("the original to be ahead", || status(4).commit < status(follower).commit);
         assert_eq!(status(4).leader, None);
+    });
+}
+
+/// The old machine is up again, at the address that all nodes have in their configurations, before
+/// the new one starts.
+#[test]
+fn old_machine_that_boots_during_its_replacement_does_not_become_the_member() {
+    simulate(|| {
+        let mut cluster = Cluster::started(3);
+        cluster.node(1).count(10);
+        cluster.until_named();
+        cluster.agreed_state();
+        cluster.kill(3);
+        cluster.leading().remove_member(id(3)).expect("a majority runs");
+        let new = cluster.add_joining(3);
+        cluster.leading().add_member(id(3), &cluster.address(new)).expect("a majority runs");
+        cluster.start(3);
+        let later = world().now() + Duration::from_secs(4);
+        until("several attempts to connect", || world().now() >= later);
+        assert_eq!(cluster.leading().status().raft.membership.directory(id(3)), None);
+        cluster.start(new);
+        cluster.leading().promote(id(3)).expect("the new machine catches up");
+        until("its vote", || cluster.node(new).status().raft.membership.is_voter(id(3)));
+    });
+}
+
+#[test]
+fn address_of_an_added_node_survives_a_power_cut_of_all() {
+    simulate(|| {
+        let mut cluster = Cluster::started(1);
+        join(&mut cluster, 2);
+        cluster.node(1).count(10);
+        let disk = cluster.machine(1).disk().after_power_cut(1, |_| false);
+        let addresses = String::from_utf8(disk.read("ADDRESSES").unwrap_or_default()).unwrap();
+        assert!(addresses.contains(&cluster.address(2)), "{addresses:?}");
     });
 }
