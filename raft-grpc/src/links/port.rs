@@ -7,6 +7,7 @@
 
 use std::convert::Infallible;
 use std::pin::Pin;
+use std::sync::LazyLock;
 use std::task::{Context, Poll};
 
 use http_body::Frame;
@@ -18,7 +19,9 @@ use tonic::server::NamedService;
 use tonic_health::ServingStatus;
 use tonic_health::pb::health_server::HealthServer;
 use tonic_health::server::{HealthReporter, HealthService};
-use tonic_reflection::server::{v1, v1alpha};
+use tonic_reflection::pb::v1::server_reflection_server::SERVICE_NAME as REFLECTION;
+use tonic_reflection::pb::v1alpha::server_reflection_server::SERVICE_NAME as OLD_REFLECTION;
+use tonic_reflection::server::Builder;
 use tower_service::Service as Call;
 
 use crate::links::connect::MESSAGE_BYTES_MAX;
@@ -34,11 +37,9 @@ const HEALTHY_SERVICES: [&str; 2] = ["", RaftServer::<Service>::NAME];
 
 /// The services of one port. Cheap to clone; each connection gets a clone.
 #[derive(Clone)]
-pub(crate) struct Port<Reflection, OldReflection> {
+pub(crate) struct Port {
     raft: RaftServer<Service>,
     health: HealthServer<HealthService>,
-    reflection: Reflection,
-    old_reflection: OldReflection,
     stop: CancellationToken,
 }
 
@@ -49,30 +50,46 @@ pub(crate) async fn port(
     tasks: &TaskTracker,
     draining: CancellationToken,
     stop: CancellationToken,
-) -> Port<
-    v1::ServerReflectionServer<impl v1::ServerReflection>,
-    v1alpha::ServerReflectionServer<impl v1alpha::ServerReflection>,
-> {
+) -> Port {
     let reporter = HealthReporter::new();
     tell(&reporter, ServingStatus::Serving).await;
     let health = HealthServer::new(HealthService::from_health_reporter(reporter.clone()));
     tasks.spawn(follow(reporter, draining, stop.clone()));
-    let reflection = || {
-        tonic_reflection::server::Builder::configure()
-            .register_encoded_file_descriptor_set(crate::links::wire::DESCRIPTORS)
-            .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
-    };
-    let valid = "the descriptors were made by the compiler that made the services";
-    let old_reflection = reflection().build_v1alpha().expect(valid);
-    let reflection = reflection().build_v1().expect(valid);
     Port {
         raft: RaftServer::new(raft).max_decoding_message_size(MESSAGE_BYTES_MAX),
         health: health.max_decoding_message_size(QUESTION_BYTES_MAX),
-        reflection: reflection.max_decoding_message_size(QUESTION_BYTES_MAX),
-        old_reflection: old_reflection.max_decoding_message_size(QUESTION_BYTES_MAX),
         stop,
     }
 }
+
+fn reflection() -> Builder<'static> {
+    Builder::configure()
+        .register_encoded_file_descriptor_set(crate::links::wire::DESCRIPTORS)
+        .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
+}
+
+/// Answers a client of reflection. The services are built at their first use, because that takes
+/// longer than the rest of a node's start.
+fn reflect(
+    name: &str,
+    request: http::Request<Body>,
+) -> BoxFuture<http::Response<Body>, Infallible> {
+    const VALID: &str = "the descriptors were made by the compiler that made the services";
+    static V1: LazyLock<Reflect> = LazyLock::new(|| {
+        let server = reflection().build_v1().expect(VALID);
+        let server = server.max_decoding_message_size(QUESTION_BYTES_MAX);
+        Box::new(move |request| server.clone().call(request))
+    });
+    static V1ALPHA: LazyLock<Reflect> = LazyLock::new(|| {
+        let server = reflection().build_v1alpha().expect(VALID);
+        let server = server.max_decoding_message_size(QUESTION_BYTES_MAX);
+        Box::new(move |request| server.clone().call(request))
+    });
+    if name == REFLECTION { V1(request) } else { V1ALPHA(request) }
+}
+
+type Reflect =
+    Box<dyn Fn(http::Request<Body>) -> BoxFuture<http::Response<Body>, Infallible> + Send + Sync>;
 
 async fn tell(reporter: &HealthReporter, status: ServingStatus) {
     for service in HEALTHY_SERVICES {
@@ -95,9 +112,7 @@ async fn follow(
     }
 }
 
-impl<R: v1::ServerReflection, O: v1alpha::ServerReflection> Call<http::Request<Body>>
-    for Port<v1::ServerReflectionServer<R>, v1alpha::ServerReflectionServer<O>>
-{
+impl Call<http::Request<Body>> for Port {
     type Response = http::Response<Body>;
     type Error = Infallible;
     type Future = BoxFuture<Self::Response, Infallible>;
@@ -112,12 +127,8 @@ impl<R: v1::ServerReflection, O: v1alpha::ServerReflection> Call<http::Request<B
         // "/package.Service/Method"
         match request.uri().path().split('/').nth(1) {
             Some(HealthServer::<HealthService>::NAME) => self.health.call(request),
-            Some(name) if name == v1::ServerReflectionServer::<R>::NAME => {
-                self.reflection.call(request.map(until_stopped))
-            }
-            Some(name) if name == v1alpha::ServerReflectionServer::<O>::NAME => {
-                self.old_reflection.call(request.map(until_stopped))
-            }
+            Some(REFLECTION) => reflect(REFLECTION, request.map(until_stopped)),
+            Some(OLD_REFLECTION) => reflect(OLD_REFLECTION, request.map(until_stopped)),
             // For an unknown path this service returns UNIMPLEMENTED.
             _ => self.raft.call(request),
         }
