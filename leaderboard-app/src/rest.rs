@@ -24,7 +24,7 @@ use crate::edge::body::{Body, Request, Response};
 use crate::edge::connection::framing::FramingError;
 use crate::edge::headers::{
     CONSISTENCY, IDEMPOTENCY_REPLAYED, RAFT_CLUSTER, RAFT_INDEX, RAFT_LEADER, RAFT_NODE, RAFT_TERM,
-    REQUEST_ID, UNKNOWN_CLUSTER,
+    REQUEST_ID,
 };
 use crate::edge::protection::{Guard, Scope, preflight_answer};
 use crate::edge::request_id;
@@ -35,6 +35,7 @@ use crate::routes;
 mod backup;
 mod boards;
 mod cluster;
+mod cluster_check;
 mod cursor;
 mod description;
 pub(crate) mod disk_room;
@@ -206,7 +207,7 @@ impl Rest {
         let visit = self.guard.visit(&request);
         let (key, scope) = (request.headers().get(AUTHORIZATION).cloned(), route.scope(method));
         // Before the API key, which another cluster would not know.
-        let admitted = self.check_cluster(&request, route).and_then(|()| {
+        let admitted = cluster_check::check(&self.api, &request, route).and_then(|()| {
             if route.is_probe(method) {
                 return Ok(());
             }
@@ -250,30 +251,6 @@ impl Rest {
         debug!(parent: &span, status = response.status().as_u16(), "answered");
         self.meters.answered(route, response.status(), begin.elapsed());
         response
-    }
-
-    /// Refuses a request that names a cluster, unless it is this node's.
-    fn check_cluster(&self, request: &Request, path: &routes::Path) -> Result<(), Problem> {
-        let Some(meant) = request.headers().get(RAFT_CLUSTER) else { return Ok(()) };
-        // Operators need these most while there is no leader.
-        let is_about_node = || {
-            let about = [&routes::CLUSTER, &routes::CLUSTER_EVENTS, &routes::METRICS];
-            path.scope(request.method()).is_none()
-                || about.iter().any(|route| route.pattern == path.pattern)
-        };
-        match self.api.cluster_id() {
-            Some(own) if own == meant => Ok(()),
-            Some(_) => {
-                let detail = "This node belongs to another cluster than the one in Raft-Cluster.";
-                Err(Problem::try_again(Code::WrongCluster, detail))
-            }
-            None if meant == UNKNOWN_CLUSTER || is_about_node() => Ok(()),
-            None => {
-                let detail = "This node needs a leader to learn which cluster it belongs to; \
-                    check that a majority of the nodes is running.";
-                Err(Problem::try_again(Code::NoLeader, detail))
-            }
-        }
     }
 
     /// Refuses an operator's request that comes from a page of another site.

@@ -50,7 +50,8 @@ impl Claim {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Choice {
     pub(super) id: HeaderValue,
-    /// Whether at least half of the nodes have belonged to it. Until then it gets no writes: it may
+    /// Whether at least half of the nodes have belonged to it. Until then it gets no writes
+    /// and no linearizable reads: it may
     /// be a stranger that answers while the balancer's own nodes are down.
     pub(super) is_confirmed: bool,
 }

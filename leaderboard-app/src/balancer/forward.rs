@@ -52,7 +52,7 @@ use super::reply::ReplyBody;
 use super::request::ClientRequest;
 use super::tried::{Tried, speaks_for_all_tries, understand};
 use super::tries::Tries;
-use crate::edge::headers::{IDEMPOTENCY_KEY, REQUEST_TIMEOUT};
+use crate::edge::headers::{IDEMPOTENCY_KEY, RAFT_CLUSTER, REQUEST_TIMEOUT};
 use crate::edge::trunk::{AskError, RequestHead};
 
 /// The balancer starts no retry with less time left than this.
@@ -126,6 +126,9 @@ impl Forwarder {
             // After an unknown outcome, the client can repeat the request with this key.
             response.headers_mut().insert(IDEMPOTENCY_KEY, key.clone());
         }
+        if request.is_unconfirmed() {
+            response.headers_mut().insert(RAFT_CLUSTER, NO_CLUSTER);
+        }
         if let Some(session) = &request.session {
             session.remember(request.is_write(), response.headers_mut());
         }
@@ -160,12 +163,9 @@ impl Forwarder {
             // Only the cluster that may have applied a write knows its key.
             if !(tries.may_be_applied && has_cluster) {
                 let choice = self.nodes.choice();
-                tries.is_unconfirmed = request.needs_confirmed_cluster()
-                    && choice.as_ref().is_some_and(|it| !it.is_confirmed);
-                let cluster =
-                    choice.map(|it| if tries.is_unconfirmed { NO_CLUSTER } else { it.id });
-                has_cluster = cluster.is_some() && !tries.is_unconfirmed;
-                request.aim_at(cluster);
+                tries.is_unconfirmed = choice.as_ref().is_some_and(|it| !it.is_confirmed);
+                has_cluster = choice.is_some() && !tries.is_unconfirmed;
+                request.aim_at(choice);
             }
             tries.stays = request.brings_file()
                 || tries.stalled > 0 && tries.stalled >= self.nodes.minority() && !node.is_down();

@@ -15,13 +15,15 @@ use http_body_util::BodyExt;
 use hyper::body::Body;
 use tokio::time::{Instant, timeout_at};
 
+use super::cluster::{Choice, NO_CLUSTER};
 use super::config::BalancerConfig;
 use super::origin::Origin;
 use super::problem::{Code, Problem};
 use super::session::Session;
 use crate::edge::duration::parse_request_timeout;
 use crate::edge::headers::{
-    CONSISTENCY, IDEMPOTENCY_KEY, RAFT_CLUSTER, REQUEST_TIMEOUT, UNKNOWN_CLUSTER,
+    CONSISTENCY, IDEMPOTENCY_KEY, RAFT_CLUSTER, REQUEST_TIMEOUT, UNCONFIRMED_SUFFIX,
+    UNKNOWN_CLUSTER,
 };
 use crate::edge::keyed_hash::KeyedHash;
 use crate::routes::{self, Kind};
@@ -55,7 +57,7 @@ impl ClientRequest {
     }
 
     /// Whether the request is a write, or asks whether writes can be served.
-    pub(super) fn needs_confirmed_cluster(&self) -> bool {
+    fn needs_confirmed_cluster(&self) -> bool {
         self.is_write() || self.target == crate::routes::READYZ.pattern
     }
 
@@ -68,8 +70,22 @@ impl ClientRequest {
     }
 
     /// Has only the nodes of this cluster accept the request.
-    pub(super) fn aim_at(&mut self, cluster: Option<HeaderValue>) {
-        self.headers.insert(RAFT_CLUSTER, cluster.unwrap_or(UNKNOWN_CLUSTER));
+    pub(super) fn aim_at(&mut self, choice: Option<Choice>) {
+        let cluster = match choice {
+            None => UNKNOWN_CLUSTER,
+            Some(Choice { id, is_confirmed: true }) => id,
+            Some(_) if self.needs_confirmed_cluster() => NO_CLUSTER,
+            Some(Choice { id, .. }) => {
+                HeaderValue::from_bytes(&[id.as_bytes(), UNCONFIRMED_SUFFIX].concat())
+                    .unwrap_or(NO_CLUSTER)
+            }
+        };
+        self.headers.insert(RAFT_CLUSTER, cluster);
+    }
+
+    /// Whether it was last aimed at a cluster that may be a stranger.
+    pub(super) fn is_unconfirmed(&self) -> bool {
+        self.headers.get(RAFT_CLUSTER).is_some_and(|it| it.as_bytes().ends_with(UNCONFIRMED_SUFFIX))
     }
 
     /// The time until the deadline.

@@ -39,7 +39,7 @@ pub(super) struct Tries {
     /// The next try counts against the retry budget.
     pub(super) next_counts: bool,
     pub(super) budget_is_spent: bool,
-    /// The request needs a confirmed cluster, and there was none at its last try.
+    /// The cluster was not confirmed at the last try.
     pub(super) is_unconfirmed: bool,
     /// An idempotency key does not keep nodes from applying the request twice.
     pub(super) no_key_helps: bool,

@@ -22,6 +22,9 @@ pub(crate) const REQUEST_TIMEOUT: HeaderName = HeaderName::from_static("request-
 /// refuse it, and so tell the balancer.
 pub(crate) const UNKNOWN_CLUSTER: HeaderValue = HeaderValue::from_static("unknown");
 
+/// The end of the [`RAFT_CLUSTER`] of a balancer that is not sure of the id before it.
+pub(crate) const UNCONFIRMED_SUFFIX: &[u8] = b";unconfirmed";
+
 /// The names in most messages on a trunk. Reading one of these needs no allocation.
 pub(crate) static USUAL: [HeaderName; 12] = [
     CONSISTENCY,

@@ -135,6 +135,9 @@ async fn stranger_that_answers_alone_at_the_start_gets_no_writes() {
     assert_eq!((refused.status, other.votes()), (503, 0));
     assert!(refused.text().contains("outdated addresses"), "{}", refused.text());
     assert_eq!(front.get("/readyz").await.status, 503);
+    assert_eq!(front.get("/top_n_scores").await.status, 503);
+    let stale = front.get("/top_n_scores?consistency=stale").await;
+    assert_eq!((stale.status, stale.header("raft-cluster")), (200, Some("unconfirmed")));
 
     [0, 2].into_iter().for_each(|at| addresses[at].give_to(Some(&own)));
     let noticing = async { while foreign(&front).await != [false, true, false] {} };
@@ -148,7 +151,7 @@ async fn cluster_whose_members_are_the_silent_nodes_gets_writes() {
     let members = silent.map(|it| json!({ "id": 2, "http": it.to_string() }));
     let description = json!({ "members": members }).to_string();
     let node = fake::Node::start(move |seen: &Seen| match seen.header("raft-cluster") {
-        Some("one") => Act::ok(&description).with_header("raft-node", "1"),
+        Some("one" | "one;unconfirmed") => Act::ok(&description).with_header("raft-node", "1"),
         _ => Act::problem(421, "not_applied", "safe").with_header("raft-cluster", "one"),
     })
     .await;
@@ -157,6 +160,22 @@ async fn cluster_whose_members_are_the_silent_nodes_gets_writes() {
     config.nodes.extend(silent.map(NodeAddress::from));
     let front = Front::with(config).await;
     within("a write to count", async { while vote(&front).await != 200 {} }).await;
+}
+
+/// The node has lost its disk, and is about to found a second cluster.
+#[tokio::test(flavor = "multi_thread")]
+async fn empty_node_that_answers_alone_at_the_start_gets_no_writes() {
+    let (local, one) = (own_address(), NodeId::new(1).unwrap());
+    let directory = tempfile::tempdir().unwrap();
+    let peers = [(one, format!("{}:1", local.ip()))].into();
+    let mut raft = NodeConfig::new("twin", one, directory.path(), local, peers);
+    raft.election_timeout = Duration::from_secs(1);
+    let empty = Node::start(NodeSettings::new(raft, local)).await.unwrap();
+    let silent = [fake::Node::dead().await, fake::Node::dead().await];
+    let mut config = config(&[&silent[0], &silent[1]]);
+    config.nodes.push(empty.http_address().into());
+    let front = Front::with(config).await;
+    assert_ne!(vote(&front).await, 200);
 }
 
 #[tokio::test(flavor = "multi_thread")]
