@@ -35,12 +35,17 @@ impl Cluster {
     pub(crate) fn new(site: &Rc<Site>, name: &str, ids: &[u64], history: History) -> Rc<Self> {
         let snapshots = site.pick(&["4KiB", "32KiB", "32MiB"]).unwrap_or_default();
         let trailing = site.pick(&["1KiB", "16KiB", "16MiB"]).unwrap_or_default();
-        let scrubs = site.pick(&["2s", "1m"]).unwrap_or_default();
+        let scrubs = site.pick(&["5s", "1m"]).unwrap_or_default();
+        // Heartbeats are most of the work, so the default of 300 ms is rare.
+        let election =
+            site.pick(&[300, 600, 1000, 1000, 1000, 1000, 1000, 1000]).unwrap_or_default();
+        let heartbeat = if election == 300 { 50 } else { election / 4 };
         let options = format!(
             "--http 0.0.0.0:{HTTP_PORT} --raft 0.0.0.0:{RAFT_PORT} --data-dir /data --no-api-keys \
              --insecure-peers --segment-bytes 64KiB --snapshot-after-bytes {snapshots} \
              --snapshot-after-bytes-max {snapshots} \
-             --trailing-bytes-max {trailing} --scrub-interval {scrubs}"
+             --trailing-bytes-max {trailing} --scrub-interval {scrubs} \
+             --election-timeout {election}ms --heartbeat-interval {heartbeat}ms"
         );
         let cluster = Rc::new(Self {
             site: Rc::clone(site),
@@ -86,6 +91,8 @@ impl Cluster {
         let own = if self.uses_dns { name.clone() } else { ip.to_string() };
         let host = old.map_or(own, |old| old.host.clone());
         world.set_name(&host, ip);
+        let has_it = |it: &&Rc<Server>| it.is_foreign.get() && it.machine.ip() == ip;
+        servers.borrow().iter().filter(has_it).for_each(|it| it.retire());
         let server = Server::new(world.machine_at(&name, ip), id, host);
         servers.borrow_mut().push(Rc::clone(&server));
         server

@@ -54,7 +54,7 @@ impl Nemesis {
     /// Ends the faults of these servers, and of the links between them. A service must live with a
     /// wrong clock and a slow name server, so those stay.
     pub(crate) fn spare(&mut self, core: &[Rc<Server>]) {
-        let is_inside = |machine: &Machine| core.iter().any(|it| it.machine == *machine);
+        let is_inside = |machine: &Machine| core.iter().any(|it| it.home.get() == machine.ip());
         for fault in &mut self.faults {
             fault.links.retain(|(from, to, _)| !(is_inside(from) && is_inside(to)));
         }
@@ -64,7 +64,7 @@ impl Nemesis {
 
     /// Ends the faults of the links between these two.
     pub(crate) fn spare_link(&mut self, a: &Server, b: &Server) {
-        let is_end = |machine: &Machine| [&a.machine, &b.machine].contains(&machine);
+        let is_end = |machine: &Machine| [a.home.get(), b.home.get()].contains(&machine.ip());
         for fault in &mut self.faults {
             fault.links.retain(|(from, to, _)| !(is_end(from) && is_end(to)));
         }

@@ -153,6 +153,7 @@ impl Operator {
         old.is_sound.set(true);
         old.is_lost.set(false);
         old.is_empty.set(false);
+        old.is_foreign.set(false);
         old.is_deleted.set(false);
         self.site.count(Kind::ReplaceSameNumber);
         self.admit(cluster, old, all).await;
@@ -190,7 +191,9 @@ impl Operator {
     async fn admit(&self, cluster: &Cluster, node: &Server, all: Servers) {
         // The command means whichever node answers there with this number.
         let mut doubles = self.site.retired();
-        doubles.retain(|it| it.id == node.id && it.machine.ip() == node.home.get());
+        doubles.retain(|it| {
+            it.id == node.id && (it.machine.ip() == node.home.get() || it.host == node.host)
+        });
         for double in &doubles {
             double.retire();
             double.holds.update(|holds| holds + 1);

@@ -13,16 +13,22 @@ use crate::server::{HTTP_PORT, Server};
 use crate::site::{Site, Violation};
 
 /// How soon a write must succeed once a majority is healthy, whatever is wrong with the others. It
-/// covers a restart, a slow name server, the backoff of connections and the watchdog of a leader.
-pub(crate) const LIVENESS_BOUND: Duration = Duration::from_secs(20);
+/// covers a restart, a slow name server, the backoff of connections, and the 30 s for which a
+/// stalled leader may stay after it has stepped down in vain.
+pub(crate) const LIVENESS_BOUND: Duration = Duration::from_secs(45);
 
 /// For how long writes must have failed before `status` has to say so.
-const OUTAGE: Duration = Duration::from_secs(8);
+const OUTAGE: Duration = Duration::from_secs(14);
 
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Tries large writes at all these servers, again and again. Returns whether one succeeds in time.
-async fn writes_within(site: &Site, cluster: &Cluster, at: &[Rc<Server>], time: Duration) -> bool {
+pub(crate) async fn writes_within(
+    site: &Site,
+    cluster: &Cluster,
+    at: &[Rc<Server>],
+    time: Duration,
+) -> bool {
     let write_at = |server: &Rc<Server>| {
         let endpoint = address(server);
         Box::pin(async move {
@@ -76,7 +82,9 @@ pub(crate) async fn check_liveness(
     }
     nemesis.spare(&balancers);
     site.count(Kind::LivenessCheck);
-    if !writes_within(site, cluster, &cluster.trusted(), LIVENESS_BOUND).await {
+    let mut nodes = cluster.nodes();
+    nodes.retain(|it| !it.is_lost.get() && it.holds.get() == 0);
+    if !writes_within(site, cluster, &nodes, LIVENESS_BOUND).await {
         return Err(format!("liveness: {core:?} are healthy, but no write succeeds"));
     }
     // A leader that its followers hear may still be out of reach under its name.
@@ -100,7 +108,10 @@ pub(crate) async fn check_honesty(
     let status = format!("status --endpoints {}", address(&asked));
     let is_gone = |node: &Rc<Server>| {
         cluster.configurations().iter().all(|voters| voters.contains(node))
-            && (node.is_lost.get() || nemesis.has_silenced(node))
+            && (node.is_empty.get()
+                || node.is_foreign.get()
+                || !node.is_enabled.get()
+                || nemesis.has_silenced(node))
     };
     if let Some(gone) = cluster.nodes().into_iter().find(is_gone) {
         site.count(Kind::GoneVoterCheck);
@@ -108,6 +119,8 @@ pub(crate) async fn check_honesty(
         if site.command(&site.observer, &status).await.exit_code == 0 && is_gone(&gone) {
             return Err(format!("honesty: {gone} is gone, but `{status}` succeeds"));
         }
+    } else if cluster.trusted().len() < cluster.nodes().len() {
+        // The leader may be among those that cannot be asked.
     } else if !writes_within(site, cluster, &cluster.trusted(), OUTAGE).await {
         site.count(Kind::OutageCheck);
         let is_well = site.command(&site.observer, &status).await.exit_code == 0;

@@ -14,11 +14,12 @@ use crate::nemesis::Nemesis;
 use crate::operator::Operator;
 use crate::oracles::{
     LIVENESS_BOUND, check_history, check_honesty, check_liveness, check_outcome, check_replicas,
+    writes_within,
 };
 use crate::site::{Site, Violation};
 
-/// For how long faults and procedures begin.
-const FAULTY_TIME: Duration = Duration::from_secs(60);
+/// For how long faults and procedures begin. With the checks at its end, a run takes over a minute.
+const FAULTY_TIME: Duration = Duration::from_secs(55);
 
 /// How often the supervisors look at their processes.
 const SUPERVISION_INTERVAL: Duration = Duration::from_millis(50);
@@ -115,7 +116,7 @@ async fn launch(site: &Site, cluster: &Rc<Cluster>) -> Result<(), Violation> {
     cluster.start_clients();
     if cluster.trusted().len() == cluster.nodes().len() {
         // Until then, a founder that loses its disk or its place is no member to replace.
-        let status = format!("status --wait 20s --endpoints {}", endpoints(&cluster.nodes()));
+        let status = format!("status --wait 30s --endpoints {}", endpoints(&cluster.nodes()));
         let ended = site.command(&site.observer, &status).await;
         (ended.exit_code == 0)
             .then_some(())
@@ -158,7 +159,7 @@ async fn endure_faults(
         Ok::<_, Violation>(())
     };
     let both = try_join(faults, operator.work(cluster, until));
-    let ended = site.world.timeout(time + 10 * LIVENESS_BOUND, both).await;
+    let ended = site.world.timeout(time + 6 * LIVENESS_BOUND, both).await;
     ended.ok_or("liveness: without faults, a procedure of the manual does not end")?.map(drop)
 }
 
@@ -184,12 +185,14 @@ async fn restore(
     operator: &Operator,
 ) -> Result<Rc<Cluster>, Violation> {
     let first = ("first", save(site, old, "first").await?);
-    site.wait(100..=5000).await;
+    writes_within(site, old, &old.trusted(), LIVENESS_BOUND).await;
+    site.wait(100..=2000).await;
     let second = ("second", save(site, old, "second").await?);
     let ((right, taken), (wrong, _)) =
         if site.one_in(2) { (first, second) } else { (second, first) };
     check_outcome(site, old).await?;
     old.servers().iter().for_each(|it| it.retire());
+    site.retired().iter().for_each(|it| it.is_foreign.set(true));
     site.count(Kind::Restore);
     let name = "second";
     let new = Cluster::new(site, name, &[1, 2, 3], History::new("b").without_default_board());
@@ -199,6 +202,7 @@ async fn restore(
         let is_odd = odd.as_ref() == Some(node);
         node.is_sound.set(!is_odd);
         node.is_lost.set(is_odd);
+        node.is_foreign.set(is_odd);
         if is_odd {
             site.count(Kind::RestoreFromOtherBackup);
         }

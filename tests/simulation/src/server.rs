@@ -46,6 +46,8 @@ pub(crate) struct Server {
     pub(crate) is_sound: Cell<bool>,
     /// Its directory is not that one at all.
     pub(crate) is_lost: Cell<bool>,
+    /// It belongs to another cluster than the one that is in use.
+    pub(crate) is_foreign: Cell<bool>,
     /// It has lost its directory, and starts with a new one.
     pub(crate) is_empty: Cell<bool>,
     /// A process may still run on a directory that was deleted.
@@ -71,6 +73,7 @@ impl Server {
             is_retired: Cell::new(false),
             is_sound: Cell::new(true),
             is_lost: Cell::new(false),
+            is_foreign: Cell::new(false),
             is_empty: Cell::new(false),
             is_deleted: Cell::new(false),
             has_disk_trouble: Cell::new(false),
@@ -156,6 +159,12 @@ impl Server {
                 && other.machine.is_on()
                 && other.machine.ip() == self.machine.ip()
         };
+        // Clients that ask a node directly cannot tell when another cluster answers.
+        let owns_it =
+            |other: &Rc<Self>| !other.is_retired.get() && other.home.get() == self.home.get();
+        if self.is_retired.get() && self.is_foreign.get() && others.iter().any(owns_it) {
+            return false;
+        }
         match others.iter().find(has_it) {
             Some(other) if other.is_retired.get() && !self.is_retired.get() => {
                 other.retire();

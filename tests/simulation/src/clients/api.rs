@@ -182,6 +182,11 @@ fn route(call: &Call, name: &str, prefix: &str) -> (&'static str, String, Value)
 fn interpret(action: &Action, response: &Response<Bytes>, body: &Value) -> Option<Attempt> {
     let header = |name| Some(response.headers().get(name)?.to_str().ok()?.to_owned());
     let (status, may_retry) = (response.status(), body["retry"] != "never");
+    if header("raft-cluster").is_some_and(|it| it == "unconfirmed")
+        && Operation::from(action.clone()).is_read()
+    {
+        return Some(Attempt::NotApplied { may_retry: true });
+    }
     let (answer, is_final) = if status.is_success() {
         (answer(action, body)?, true)
     } else if body["outcome"] == "unknown" {
