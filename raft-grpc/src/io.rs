@@ -53,7 +53,8 @@ impl NodeIo {
     /// Fills in what a simulation provides, and the address of a port that is bound already.
     pub(crate) fn complete(&mut self, config: &mut NodeConfig) {
         self.network = self.network.take().or_else(raft_env::net::network);
-        self.disk = self.disk.take().or_else(|| raft_env::disk(&config.data_dir));
+        let disk = self.disk.take().or_else(|| raft_env::disk(&config.data_dir));
+        self.disk = disk.map(raft_wal::with_sticky_errors); // The address book syncs it too.
         let bound = self.bound.as_ref().and_then(|bound| bound.local_addr().ok());
         let given = self.listener.as_ref().map(Listener::local_addr);
         config.listen = given.or(bound).unwrap_or(config.listen);
@@ -78,5 +79,23 @@ impl NodeIo {
 impl fmt::Debug for NodeIo {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("NodeIo").field("network", &self.network).finish_non_exhaustive()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use raft_core::NodeId;
+    use raft_wal::sim::{Fault, SimDisk};
+
+    use super::*;
+
+    #[test]
+    fn sync_of_the_directory_that_failed_for_one_user_fails_for_all() {
+        let (disk, id) = (SimDisk::new(1), NodeId::new(1).unwrap());
+        let mut io = NodeIo::default().disk(Arc::new(disk.clone()));
+        io.complete(&mut NodeConfig::new("c", id, "d", ([0; 4], 0).into(), [].into()));
+        disk.inject(Fault::Error, 0);
+        let shared = io.disk.unwrap();
+        assert!(shared.sync_directory().is_err() && shared.sync_directory().is_err());
     }
 }

@@ -9,6 +9,14 @@ use rustix::io::Errno;
 use crate::error::{DiskError, WalError};
 use crate::format::SECTOR_BYTES;
 
+/// Makes a disk that a log shares with other users remember a failed [`Disk::sync_directory`], so
+/// that all later ones fail too. The failure may have lost names of the log, and is reported to only
+/// one caller.
+#[must_use]
+pub fn with_sticky_errors(disk: Arc<dyn Disk>) -> Arc<dyn Disk> {
+    Arc::new(Guarded::new(disk))
+}
+
 /// A disk that never syncs its directory again after one such sync failed. The log and the
 /// snapshots sync it from several threads, and the system reports the failure to only one of them.
 pub(crate) struct Guarded {

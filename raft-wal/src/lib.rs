@@ -111,7 +111,7 @@ mod state;
 mod wal;
 
 pub use config::{CLUSTER_BYTES_MAX, SEGMENT_BYTES_MAX, SEGMENT_BYTES_MIN, WalConfig};
-pub use disk::{Disk, DiskFile};
+pub use disk::{Disk, DiskFile, with_sticky_errors};
 pub use error::{OpenError, OpenErrorKind, WalError};
 pub use file_disk::FileDisk;
 pub use format::FORMAT_VERSION;

@@ -107,7 +107,7 @@ pub(super) async fn add(
          learner)"
     ));
     tokio::select! {
-        promoted = promote_when_ready(client, id, &body) => promoted,
+        promoted = promote_when_ready(client, id, &body, view.term) => promoted,
         () = console::ctrl_c() => Err(interrupted(client, id).await),
     }
 }
@@ -175,8 +175,14 @@ async fn check_order(client: &Client, raft: &NodeAddress) -> Result<(), Failure>
     Err(Failure { exit_code: BAD_USAGE, message })
 }
 
-/// Repeats the promotion until it succeeds. `addition` is the request that has added the learner.
-async fn promote_when_ready(client: &Client, id: u64, addition: &Value) -> Result<(), Failure> {
+/// Repeats the promotion until it succeeds. `addition` is the request that has added the learner,
+/// in this term or later.
+async fn promote_when_ready(
+    client: &Client,
+    id: u64,
+    addition: &Value,
+    mut term: u64,
+) -> Result<(), Failure> {
     let path = format!("/v1/cluster/members/{id}:promote");
     let mut told = String::new();
     loop {
@@ -189,10 +195,13 @@ async fn promote_when_ready(client: &Client, id: u64, addition: &Value) -> Resul
             }
             // The request can be repeated until it succeeds or the operator interrupts it.
             Err(RequestError::Refused(refusal)) if goes_on(&refusal) => {
-                // The address is not in the log, so a new leader may lack it. The next promotion
-                // reports any error.
-                if refusal.code == "not_caught_up" {
-                    let _ = client.operate(&Method::POST, MEMBERS, Some(addition), limit).await;
+                // The address is not in the log, so a new leader may lack it.
+                if let Ok((view, _)) = client.describe_by_leader().await
+                    && view.term != term
+                    && view.member(id).is_some()
+                    && client.operate(&Method::POST, MEMBERS, Some(addition), limit).await.is_ok()
+                {
+                    term = view.term;
                 }
                 refusal.detail
             }

@@ -140,15 +140,16 @@ impl Watchdog {
         let others_are = |able: &dyn Fn(NodeId) -> bool| {
             status.membership.is_quorum(|id| id != status.id && able(id))
         };
-        let has_waited = self.has_outlasted_all(standstill, now);
-        if stall == Stall::Replication {
-            return others_are(&|id| has_waited || is_active(status, id));
+        if stall == Stall::Replication && others_are(&|id| is_active(status, id)) {
+            return true;
         }
-        // The entries may only be slow, so this is not tried again and again.
-        let is_due = self.deposed_at.is_none_or(|at| now.since(at) >= PROBATION);
+        // The unheard voters may be down, and each step-down interrupts reads.
+        let is_due = self.has_outlasted_all(standstill, now)
+            && self.deposed_at.is_none_or(|at| now.since(at) >= PROBATION);
         let stores =
             |id| status.peers.iter().any(|it| it.id == id && it.match_index > status.commit);
-        is_due && others_are(&|id| stores(id) || !is_active(status, id))
+        is_due
+            && others_are(&|id| stall == Stall::Replication || stores(id) || !is_active(status, id))
     }
 }
 

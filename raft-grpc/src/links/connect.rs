@@ -60,6 +60,8 @@ pub(crate) enum LinkError {
     Refused(Refusal),
     #[error("no greeting within {GREETING_TIMEOUT:?}")]
     Silent,
+    #[error("it was added at another address meanwhile")]
+    Moved,
     #[error("it closed the stream")]
     Closed,
 }
@@ -144,6 +146,9 @@ pub(crate) async fn open_peer_stream(
             Some(wire::peer_reply::Content::Welcome(welcome)) => Some(welcome),
             _ => None,
         };
+        if !identity.may_be_at(peer, address) {
+            return Err(LinkError::Moved);
+        }
         let peer = identity.check_welcome(welcome, peer).map_err(LinkError::Refused)?;
         timer.reset(metadata.contains_key(RECEIPTS));
         Ok(((requests, replies), peer))

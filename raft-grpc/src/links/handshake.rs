@@ -267,7 +267,7 @@ impl Identity {
             Refusal::of(process.id, self.id, why, !admission.may_be(process.id, process.directory))
         })?;
         if admission.is_former_voter(greeting) && self.book.given(process.id).is_none() {
-            return Err(Refusal::NeverMet(process.id));
+            return Err(Refusal::FormerVoter(process.id));
         }
         self.visitors.check(process)
     }
