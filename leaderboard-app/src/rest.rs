@@ -71,7 +71,7 @@ pub(crate) use backup::BACKUPS_MAX;
 pub(crate) use boards::EXPORTS_MAX;
 pub(crate) use events::LISTENERS_MAX;
 pub(crate) use params::whole_number;
-use problem::{Code, Problem};
+use problem::Problem;
 pub(crate) use stream::Streams;
 use wiring::{Meters, Routes};
 

@@ -325,8 +325,8 @@ impl<S: StateMachine> RaftHandle<S> {
     /// node is already a member, learner or voter. The others use `address` until the node sends
     /// its own. Start the new node with [`NodeConfig::join`], before or after this call.
     ///
-    /// A removed voter may return with its old directory. If the leader changes before it has
-    /// connected, repeat the call: only the leader that got `address` lets it in.
+    /// If the leader changes before the node has connected, repeat the call. Only a leader that got
+    /// `address` lets in a node that has a log already, since that may be a removed one.
     ///
     /// A request states the wanted result, so the caller can safely repeat it while that result is
     /// still wanted. The library never repeats a request that may have taken effect

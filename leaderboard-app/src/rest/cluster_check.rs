@@ -4,8 +4,8 @@
 
 use http::Method;
 
+use super::Api;
 use super::problem::{Code, Problem};
-use super::{Api, note};
 use crate::edge::body::Request;
 use crate::edge::headers::{CONSISTENCY, RAFT_CLUSTER, UNCONFIRMED_SUFFIX, UNKNOWN_CLUSTER};
 use crate::routes;
@@ -32,7 +32,7 @@ pub(super) fn check(api: &Api, request: &Request, path: &routes::Path) -> Result
             Err(Problem::try_again(Code::WrongCluster, detail))
         }
         None if is_about_node() => Ok(()),
-        None if meant == UNKNOWN_CLUSTER && (is_weak_read(request) || is_upgrading(api)) => Ok(()),
+        None if meant == UNKNOWN_CLUSTER && (is_weak_read(request) || works_unnamed(api)) => Ok(()),
         None => {
             let detail = "This node needs a leader to learn which cluster it belongs to; \
                 check that a majority of the nodes is running.";
@@ -52,8 +52,9 @@ fn is_weak_read(request: &Request) -> bool {
         && levels.all(|level| matches!(level, "stale" | "session"))
 }
 
-/// Whether the cluster may stay without an id, because a member runs an earlier release. Any other
-/// node gets one with its first leader, and may be about to found a second cluster.
-fn is_upgrading(api: &Api) -> bool {
-    api.raft.status().raft.last.index.0 > 0 && !api.all_know(note::COMMANDS_VERSION)
+/// Whether the cluster works without an id, which it gets only when all voters are up and upgraded.
+/// A node without a leader, or alone, may be about to found a second cluster.
+fn works_unnamed(api: &Api) -> bool {
+    let status = api.raft.status().raft;
+    status.leader.is_some() && status.membership.voters().len() > 1
 }

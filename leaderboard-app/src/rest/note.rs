@@ -5,9 +5,6 @@ use std::net::SocketAddr;
 
 use raft_grpc::NodeConfig;
 
-/// The newest version of commands that this program knows.
-pub(crate) const COMMANDS_VERSION: u32 = 4;
-
 /// The key of the HTTP address for clients.
 const HTTP: &str = "http=";
 
@@ -33,7 +30,7 @@ pub(crate) fn http(note: &str) -> Option<&str> {
 
 /// Adds to the note of this node that it knows version 4 of commands.
 pub(crate) fn with_commands(note: &str) -> String {
-    format!("{note} {COMMANDS}{COMMANDS_VERSION}").trim_start().to_owned()
+    format!("{note} {COMMANDS}4").trim_start().to_owned()
 }
 
 /// The newest version of commands that the node with this note knows.

@@ -266,8 +266,8 @@ impl Identity {
             }
             Refusal::of(process.id, self.id, why, !admission.may_be(process.id, process.directory))
         })?;
-        if admission.is_former_voter(greeting) && self.book.given(process.id).is_none() {
-            return Err(Refusal::FormerVoter(process.id));
+        if admission.is_former_member(greeting) && self.book.given(process.id).is_none() {
+            return Err(Refusal::FormerMember(process.id));
         }
         self.visitors.check(process)
     }

@@ -72,7 +72,7 @@ fn reflection() -> Builder<'static> {
 /// longer than the rest of a node's start.
 fn reflect(
     name: &str,
-    request: http::Request<Body>,
+    request: http::Request<UntilStopped>,
 ) -> BoxFuture<http::Response<Body>, Infallible> {
     const VALID: &str = "the descriptors were made by the compiler that made the services";
     static V1: LazyLock<Reflect> = LazyLock::new(|| {
@@ -88,8 +88,11 @@ fn reflect(
     if name == REFLECTION { V1(request) } else { V1ALPHA(request) }
 }
 
-type Reflect =
-    Box<dyn Fn(http::Request<Body>) -> BoxFuture<http::Response<Body>, Infallible> + Send + Sync>;
+type Reflect = Box<
+    dyn Fn(http::Request<UntilStopped>) -> BoxFuture<http::Response<Body>, Infallible>
+        + Send
+        + Sync,
+>;
 
 async fn tell(reporter: &HealthReporter, status: ServingStatus) {
     for service in HEALTHY_SERVICES {

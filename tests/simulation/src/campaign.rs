@@ -27,15 +27,15 @@ pub struct Campaign {
 }
 
 impl Campaign {
-    /// Runs the seeds in order, until so many have failed. Calls `on_end` after each.
+    /// Runs the seeds in order, unless the campaign `is_over` before. Calls `on_end` after each.
     pub fn run(
         seeds: Range<u64>,
         threads: usize,
-        failures_max: usize,
+        is_over: impl Fn(&Self) -> bool + Sync,
         on_end: impl Fn(u64, &Report) + Sync,
     ) -> Self {
         let (seeds, total) = (Mutex::new(seeds), Mutex::new(Self::default()));
-        let next = || lock(&seeds).next().filter(|_| lock(&total).failures.len() < failures_max);
+        let next = || lock(&seeds).next().filter(|_| !is_over(&lock(&total)));
         std::thread::scope(|scope| {
             for _ in 0..threads {
                 scope.spawn(|| {

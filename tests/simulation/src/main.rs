@@ -31,9 +31,9 @@ struct Args {
     /// Go on after a seed has failed
     #[arg(long)]
     keep_going: bool,
-    /// Fail if a kind of fault has never happened
+    /// Stop when every kind of fault has happened, and fail if one has not
     #[arg(long)]
-    all_kinds: bool,
+    until_all_kinds: bool,
     /// Print the whole trace of this seed
     #[arg(long, value_name = "SEED", conflicts_with_all = ["seeds", "from"])]
     replay: Option<u64>,
@@ -64,11 +64,12 @@ fn campaign(args: &Args) -> bool {
     let (threads, begin) = (threads.map_or(1, NonZeroUsize::get), Instant::now());
     let style = ProgressStyle::with_template("{bar:40} {pos}/{len} seeds, {eta} left");
     let bar = ProgressBar::new(args.seeds).with_style(style.expect("the template is valid"));
-    let (seeds, failures_max) = (
-        args.from..args.from.saturating_add(args.seeds),
-        if args.keep_going { usize::MAX } else { 1 },
-    );
-    let campaign = Campaign::run(seeds, threads, failures_max, |seed, report| {
+    let is_over = |campaign: &Campaign| {
+        !args.keep_going && !campaign.failures.is_empty()
+            || args.until_all_kinds && campaign.missing().is_empty()
+    };
+    let seeds = args.from..args.from.saturating_add(args.seeds);
+    let campaign = Campaign::run(seeds, threads, is_over, |seed, report| {
         bar.inc(1);
         let Some(violation) = &report.violation else { return };
         let shown = if args.keep_going { 0 } else { LINES_SHOWN };
@@ -88,7 +89,7 @@ fn campaign(args: &Args) -> bool {
         time.as_secs() / 60
     );
     let missing = campaign.missing();
-    if args.all_kinds && !missing.is_empty() {
+    if args.until_all_kinds && !missing.is_empty() {
         println!("these have never happened: {missing:?}; run more seeds");
         return false;
     }

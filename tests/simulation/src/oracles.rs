@@ -20,7 +20,9 @@ pub(crate) const LIVENESS_BOUND: Duration = Duration::from_secs(45);
 /// For how long writes must have failed before `status` has to say so.
 const OUTAGE: Duration = Duration::from_secs(14);
 
-const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
+/// The timeouts of successive probes: a leader that is slow but makes progress may stay.
+const PROBE_TIMEOUTS: [Duration; 3] =
+    [Duration::from_secs(2), Duration::from_secs(4), Duration::from_secs(16)];
 
 /// Tries large writes at all these servers, again and again. Returns whether one succeeds in time.
 pub(crate) async fn writes_within(
@@ -32,9 +34,9 @@ pub(crate) async fn writes_within(
     let write_at = |server: &Rc<Server>| {
         let endpoint = address(server);
         Box::pin(async move {
-            loop {
+            for timeout in PROBE_TIMEOUTS.into_iter().cycle() {
                 let (history, endpoint) = (cluster.history.clone(), endpoint.clone());
-                let probe = async move { history.probe_large(&endpoint, PROBE_TIMEOUT).await };
+                let probe = async move { history.probe_large(&endpoint, timeout).await };
                 if site.observer.spawn(probe).await == Some(true) {
                     return;
                 }

@@ -73,8 +73,8 @@ pub(crate) enum Refusal {
     MustJoin(NodeId),
     /// The log does not name the caller's directory, and this node has not reached it at its address.
     NeverMet(NodeId),
-    /// It has missed its removal, and no operator has told this node that it is the new learner.
-    FormerVoter(NodeId),
+    /// It may have been removed, and no operator has told this node that it is the new learner.
+    FormerMember(NodeId),
     /// Another process with the same node id is connected.
     SecondProcess(NodeId),
     /// This node joins, and the caller's program is too old to record its directory in the log, so
@@ -153,9 +153,9 @@ impl fmt::Display for Refusal {
                 f,
                 "{id} is being added to a cluster that exists, and was not started to join it"
             ),
-            Self::FormerVoter(id) => write!(
+            Self::FormerMember(id) => write!(
                 f,
-                "{id} was removed, and a node with its number is being added: stop this one; or, if it is that node, add it again"
+                "{id} is being added, and this one has an older log: stop it if it was removed; if it is the new node, add it again"
             ),
             Self::NeverMet(id) => write!(
                 f,

@@ -185,6 +185,27 @@ fn old_machine_that_boots_during_its_replacement_does_not_become_the_member() {
     });
 }
 
+/// Only the first leader knows where the operator wants the new node.
+#[test]
+fn removed_node_that_still_runs_is_not_taken_for_its_successor_by_the_next_leader() {
+    simulate(|| {
+        let mut cluster = Cluster::started(3);
+        cluster.until_named();
+        make_leader(&cluster, 1);
+        cluster.node(1).remove_member(id(3)).expect("a majority runs");
+        let new = cluster.add_joining(3);
+        cluster.node(1).add_member(id(3), &cluster.address(new)).expect("a majority runs");
+        cluster.kill(2);
+        cluster.machine(2).disk().take("ADDRESSES");
+        cluster.machine(1).disk().take("ADDRESSES");
+        cluster.kill(1);
+        [1, 2].into_iter().for_each(|number| cluster.start(number));
+        until("a refusal", || lines_with(&["has an older log"]) > 0);
+        cluster.node(1).count(1);
+        assert_eq!(cluster.node(1).status().raft.membership.directory(id(3)), None);
+    });
+}
+
 #[test]
 fn address_of_an_added_node_survives_a_power_cut_of_all() {
     simulate(|| {

@@ -11,7 +11,8 @@ use bytes::Bytes;
 use raft_env::sync::lock;
 use raft_grpc::Consistency::{Linearizable, Stale};
 use raft_grpc::{
-    AppliedEntry, Capture, LogPosition, NodeConfig, RestoreError, StateMachine, SyncState,
+    AppliedEntry, Capture, DirectoryId, LogPosition, NodeConfig, NodeId, RestoreError,
+    StateMachine, SyncState,
 };
 use raft_testkit::{Boot, SimCluster, World};
 
@@ -30,8 +31,9 @@ enum Bug {
     RestoreKeepsOldRows,
 }
 
-#[derive(Default)]
+#[derive(Clone, Copy, Default)]
 struct Database {
+    cluster: Option<DirectoryId>,
     committed: (u64, LogPosition),
     synced: (u64, LogPosition),
 }
@@ -71,6 +73,15 @@ impl StateMachine for Counter {
         lock(&self.database).committed.1
     }
 
+    fn saved_cluster(&self) -> io::Result<Option<DirectoryId>> {
+        Ok(lock(&self.database).cluster)
+    }
+
+    fn save_cluster(&mut self, cluster: DirectoryId) -> io::Result<()> {
+        lock(&self.database).cluster = Some(cluster);
+        Ok(())
+    }
+
     fn sync(&self) -> Option<SyncState> {
         let (database, bug) = (Arc::clone(&self.database), self.bug);
         Some(Box::new(move || {
@@ -95,7 +106,7 @@ impl StateMachine for Counter {
         snapshot.read_exact(&mut bytes)?;
         let old = if self.bug == Bug::RestoreKeepsOldRows { self.count() } else { 0 };
         let state = (old + u64::from_be_bytes(bytes), LogPosition::ZERO);
-        *lock(&self.database) = Database { committed: state, synced: state };
+        *lock(&self.database) = Database { cluster: None, committed: state, synced: state };
         Ok(Self { bug: self.bug, database: Arc::clone(&self.database), uncommitted: None })
     }
 }
@@ -200,6 +211,49 @@ fn cluster_that_loses_its_leader_and_replaces_it_keeps_its_commands() {
         assert_eq!(cluster.query(added, Linearizable, Counter::count).await, Ok(2));
         cluster.assert_agreement(Counter::count).await;
     });
+}
+
+/// Proposes a random number of commands, and returns a random member.
+async fn after_some_commands(world: &World, cluster: &SimCluster<Counter>) -> NodeId {
+    let leader = cluster.leader().await;
+    for _ in 0..1 + world.random() % 8 {
+        cluster.propose(leader, "+").await.expect("nothing is broken");
+        world.sleep(Duration::from_millis(world.random() % 40)).await;
+    }
+    cluster.members()[world.random() as usize % 3]
+}
+
+/// An operator puts back the wrong files.
+#[test]
+fn node_with_the_database_of_another_cluster_stops_or_agrees() {
+    for seed in 1..=4 {
+        let foreign = World::run(1000 + seed, async |world| {
+            let cluster = SimCluster::start(&world, 3, counters(Bug::None));
+            let id = after_some_commands(&world, &cluster).await;
+            world.sleep(Duration::from_millis(300)).await;
+            let copy = cluster.query(id, Linearizable, |it| *lock(&it.database)).await.unwrap();
+            // Other commands have brought it to the same position.
+            Database { committed: (copy.committed.0 + 100, copy.committed.1), ..copy }
+        });
+        World::run(seed, async |world| {
+            let mut open = counters(Bug::None);
+            let cluster = SimCluster::start(&world, 3, move |boot| {
+                let counter = open(boot);
+                if boot.has_lost_power {
+                    *lock(&counter.database) = foreign;
+                }
+                counter
+            });
+            let id = after_some_commands(&world, &cluster).await;
+            cluster.crash(id);
+            after_some_commands(&world, &cluster).await;
+            cluster.restart(id);
+            world.sleep(Duration::from_secs(1)).await;
+            if cluster.failure(id).is_none() {
+                cluster.assert_agreement(Counter::count).await;
+            }
+        });
+    }
 }
 
 #[test]
