@@ -128,8 +128,7 @@ impl Forwarder {
         }
         if request.is_unconfirmed() {
             response.headers_mut().insert(RAFT_CLUSTER, NO_CLUSTER);
-        }
-        if let Some(session) = &request.session {
+        } else if let Some(session) = &request.session {
             session.remember(request.is_write(), response.headers_mut());
         }
         response

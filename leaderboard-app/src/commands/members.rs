@@ -197,6 +197,7 @@ async fn promote_when_ready(
             Err(RequestError::Refused(refusal)) if goes_on(&refusal) => {
                 // The address is not in the log, so a new leader may lack it.
                 if let Ok((view, _)) = client.describe_by_leader().await
+                    && view.leader == Some(view.node)
                     && view.term != term
                     && view.member(id).is_some()
                     && client.operate(&Method::POST, MEMBERS, Some(addition), limit).await.is_ok()

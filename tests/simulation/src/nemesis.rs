@@ -147,6 +147,17 @@ impl Nemesis {
         self.faults.push(Fault { kind, until, victim, links: vec![], undo: Box::new(undo) });
     }
 
+    /// Begins a fault for which a node may exit.
+    fn begin_on_disk(&mut self, kind: Kind, victim: &Rc<Server>, undo: impl FnOnce() + 'static) {
+        let server = Rc::clone(victim);
+        server.has_disk_trouble.set(true);
+        server.disk_faults.update(|count| count + 1);
+        self.begin(kind, Some(victim), move || {
+            server.disk_faults.update(|count| count - 1);
+            undo();
+        });
+    }
+
     /// Keeps the supervisor from starting the server.
     fn hold(&mut self, kind: Kind, victim: &Rc<Server>) {
         let server = Rc::clone(victim);
@@ -208,19 +219,20 @@ impl Nemesis {
                 self.begin(kind, None, || ());
             }
             Kind::DiskFull => {
-                victim.has_disk_trouble.set(true);
                 disk.set_capacity(Some(disk.used_bytes() + self.site.number(0..=8192)));
-                self.begin(kind, Some(victim), move || disk.set_capacity(None));
+                self.begin_on_disk(kind, victim, move || disk.set_capacity(None));
             }
             Kind::DiskSlow => {
-                victim.has_disk_trouble.set(true);
-                machine.set_sync_time(Some(self.site.time(20..=80_000)));
-                self.begin(kind, Some(victim), move || machine.set_sync_time(None));
+                // Not in between: a leader stays while it makes progress, however slowly.
+                let hangs = self.site.one_in(3);
+                let max =
+                    if hangs { Duration::from_secs(1 << 20) } else { self.site.time(20..=1500) };
+                machine.set_sync_time(Some(max));
+                self.begin_on_disk(kind, victim, move || machine.set_sync_time(None));
             }
             Kind::DiskError => {
-                victim.has_disk_trouble.set(true);
                 disk.inject(DiskFault::Error, self.site.number(0..=30));
-                self.begin(kind, Some(victim), move || disk.clear_faults());
+                self.begin_on_disk(kind, victim, move || disk.clear_faults());
             }
             _ => {}
         }

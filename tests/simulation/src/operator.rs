@@ -60,7 +60,7 @@ impl Operator {
         }
     }
 
-    /// Returns whether the procedure was possible.
+    /// Returns whether the procedure was done.
     async fn perform(
         &self,
         kind: Kind,
@@ -101,8 +101,10 @@ impl Operator {
                     self.pause(10..=500).await;
                 }
             }
-            Kind::Transfer => drop(self.once(cluster, &format!("transfer {}", node.id)).await),
-            Kind::Snapshot => drop(self.once(cluster, "snapshot").await),
+            Kind::Transfer => {
+                return Ok(self.once(cluster, &format!("transfer {}", node.id)).await);
+            }
+            Kind::Snapshot => return Ok(self.once(cluster, "snapshot").await),
             _ => return Ok(false),
         }
         Ok(true)

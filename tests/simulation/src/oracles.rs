@@ -138,18 +138,30 @@ pub(crate) async fn check_outcome(site: &Site, cluster: &Cluster) -> Result<(), 
     let stopped = site.world.timeout(3 * LIVENESS_BOUND, cluster.stop_clients()).await;
     stopped.ok_or("liveness: without faults, a client gets no certain answer")?;
     let members = cluster.members.borrow().clone();
-    // After a clock was ahead, `status` asks for this, which works once the nodes see it corrected.
-    site.world.sleep(Duration::from_secs(5)).await;
-    site.command(&site.observer, &format!("boards reset-time --endpoints {}", endpoints(&members)))
-        .await;
-    let status = format!("status --wait 1m --endpoints {}", endpoints(&members));
-    let ended = site.command(&site.observer, &status).await;
-    if ended.exit_code != 0 {
-        return Err(format!("recovery: without faults, `{status}` fails: {}", ended.output));
-    }
+    check_status(site, &members).await?;
     check_replicas(site, &cluster.history, &members, None).await?;
     check_agreement(site, &cluster.history, &members).await?;
     check_history(&cluster.history)
+}
+
+/// Without faults, `status` must succeed.
+pub(crate) async fn check_status(site: &Site, members: &[Rc<Server>]) -> Result<(), Violation> {
+    let run = async |line: &str| {
+        site.command(&site.observer, &format!("{line} --endpoints {}", endpoints(members))).await
+    };
+    let mut ended = run("status --wait 1m").await;
+    if ended.exit_code != 0
+        && ended.output.contains("clock")
+        && site.counts.borrow().contains_key(&Kind::ClockJump)
+    {
+        // Its advice, which works once the nodes have seen the clocks corrected.
+        site.world.sleep(Duration::from_secs(5)).await;
+        run("boards reset-time").await;
+        ended = run("status --wait 1m").await;
+    }
+    (ended.exit_code == 0)
+        .then_some(())
+        .ok_or(format!("recovery: without faults, `status` fails: {}", ended.output))
 }
 
 /// Judges a history. One that the checker cannot decide does not pass.

@@ -14,12 +14,12 @@ use crate::nemesis::Nemesis;
 use crate::operator::Operator;
 use crate::oracles::{
     LIVENESS_BOUND, check_history, check_honesty, check_liveness, check_outcome, check_replicas,
-    writes_within,
+    check_status, writes_within,
 };
 use crate::site::{Site, Violation};
 
-/// For how long faults and procedures begin. With the checks at its end, a run takes over a minute.
-const FAULTY_TIME: Duration = Duration::from_secs(55);
+/// For how long faults and procedures begin.
+const FAULTY_TIME: Duration = Duration::from_secs(60);
 
 /// How often the supervisors look at their processes.
 const SUPERVISION_INTERVAL: Duration = Duration::from_millis(50);
@@ -116,11 +116,7 @@ async fn launch(site: &Site, cluster: &Rc<Cluster>) -> Result<(), Violation> {
     cluster.start_clients();
     if cluster.trusted().len() == cluster.nodes().len() {
         // Until then, a founder that loses its disk or its place is no member to replace.
-        let status = format!("status --wait 30s --endpoints {}", endpoints(&cluster.nodes()));
-        let ended = site.command(&site.observer, &status).await;
-        (ended.exit_code == 0)
-            .then_some(())
-            .ok_or(format!("no cluster forms: {}", ended.output))?;
+        check_status(site, &cluster.nodes()).await?;
     }
     Ok(())
 }

@@ -52,7 +52,9 @@ pub(crate) struct Server {
     pub(crate) is_empty: Cell<bool>,
     /// A process may still run on a directory that was deleted.
     pub(crate) is_deleted: Cell<bool>,
-    /// Its disk has been full, or has failed.
+    /// How many faults its disk has.
+    pub(crate) disk_faults: Cell<u32>,
+    /// Its disk has had one since the process started.
     pub(crate) has_disk_trouble: Cell<bool>,
     /// How many faults have given its name or address to another.
     pub(crate) impostors: Cell<u32>,
@@ -76,6 +78,7 @@ impl Server {
             is_foreign: Cell::new(false),
             is_empty: Cell::new(false),
             is_deleted: Cell::new(false),
+            disk_faults: Cell::new(0),
             has_disk_trouble: Cell::new(false),
             impostors: Cell::new(0),
             process: RefCell::default(),
@@ -177,6 +180,7 @@ impl Server {
     fn start(&self) {
         let line = self.command_line.borrow();
         tracing::info!("{self} starts at {}: {line}", self.machine.ip());
+        self.has_disk_trouble.set(self.disk_faults.get() > 0);
         let (terminate, terminated) = oneshot::channel();
         let args = line.split(' ').map(Into::into).collect();
         let ended = self.machine.spawn(run_embedded(args, terminated.map(drop)));

@@ -84,6 +84,15 @@ impl History {
                 return Attempt::Unknown { key: None };
             }
         };
+        let is_weak = |(name, level): &(&str, String)| {
+            *name == "consistency" && ["stale", "session"].contains(&level.as_str())
+        };
+        if call.headers.iter().any(is_weak)
+            && response.headers().get("raft-cluster").is_some_and(|it| it == "unconfirmed")
+        {
+            log(&"perhaps from another cluster");
+            return Attempt::NotApplied { may_retry: true };
+        }
         let body: Value = serde_json::from_slice(response.body()).unwrap_or_default();
         let attempt = interpret(&call.operation.action, &response, &body).unwrap_or_else(|| {
             self.violated(number, &format!("unexpected answer {} {body}", response.status()));
@@ -182,11 +191,6 @@ fn route(call: &Call, name: &str, prefix: &str) -> (&'static str, String, Value)
 fn interpret(action: &Action, response: &Response<Bytes>, body: &Value) -> Option<Attempt> {
     let header = |name| Some(response.headers().get(name)?.to_str().ok()?.to_owned());
     let (status, may_retry) = (response.status(), body["retry"] != "never");
-    if header("raft-cluster").is_some_and(|it| it == "unconfirmed")
-        && Operation::from(action.clone()).is_read()
-    {
-        return Some(Attempt::NotApplied { may_retry: true });
-    }
     let (answer, is_final) = if status.is_success() {
         (answer(action, body)?, true)
     } else if body["outcome"] == "unknown" {
