@@ -31,7 +31,7 @@ pub trait Environment {
 
     /// The network; `None` for that of the system.
     #[cfg(feature = "tokio")]
-    fn network(&self) -> Option<Arc<dyn crate::net::Network>> {
+    fn network(&self) -> Option<Arc<dyn crate::network::Network>> {
         None
     }
 

@@ -9,6 +9,8 @@ mod disk;
 mod environment;
 #[cfg(feature = "tokio")]
 pub mod net;
+#[cfg(feature = "tokio")]
+mod network;
 pub mod sync;
 #[cfg(feature = "tokio")]
 pub mod task;
