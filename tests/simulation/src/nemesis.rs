@@ -180,9 +180,9 @@ impl Nemesis {
             Kind::PowerCut => self.power_off(kind, victim),
             Kind::Pause | Kind::Suspend if machine.is_running() => {
                 if kind == Kind::Pause {
-                    machine.pause()
+                    machine.pause();
                 } else {
-                    machine.suspend()
+                    machine.suspend();
                 }
                 self.begin(kind, Some(victim), move || machine.resume());
             }
@@ -258,9 +258,10 @@ impl Nemesis {
                 let (out, back) = ((inside, outside), (outside, inside));
                 match kind {
                     Kind::Partition => pairs.extend([out, back]),
-                    Kind::PartialPartition if site.one_in(2) => pairs.extend([out, back]),
+                    Kind::PartialPartition | Kind::Delay | Kind::LowBandwidth if site.one_in(2) => {
+                        pairs.extend([out, back])
+                    }
                     Kind::PartialPartition => {}
-                    Kind::Delay | Kind::LowBandwidth if site.one_in(2) => pairs.extend([out, back]),
                     _ => pairs.push(if sends { out } else { back }),
                 }
             }
@@ -289,7 +290,7 @@ impl Nemesis {
                     cluster.servers().iter().map(|it| it.machine.clone()).collect();
                 machines.iter().for_each(|it| it.set_dns(dns));
                 self.begin(kind, None, move || {
-                    machines.iter().for_each(|it| it.set_dns(Dns::Healthy))
+                    machines.iter().for_each(|it| it.set_dns(Dns::Healthy));
                 });
             }
             Kind::FailingDns if cluster.uses_dns => {
