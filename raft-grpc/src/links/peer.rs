@@ -156,7 +156,7 @@ impl Links {
             groups.insert(group, membership.clone());
             // Nodes refuse a new member until they know it. Its links must not stay in their
             // backoff after that: an election would lose its messages.
-            for link in self.links().values().filter(|link| !*link.state.connected.borrow()) {
+            for link in self.links().values().filter(|link| !link.state.is_connected()) {
                 link.state.wake.notify_one();
             }
         }
@@ -221,7 +221,7 @@ impl Links {
             Lane::Entries => &link.entries,
             Lane::Pieces => &link.pieces,
         };
-        let connected = *link.state.connected.borrow();
+        let connected = link.state.is_connected();
         if !connected || queue.try_send(envelope).is_err() {
             link.state.drop_one();
         }
@@ -265,7 +265,7 @@ impl Links {
         let excludes =
             |it: &Refused| it.is(&Refusal::Stranger(own)) || it.is(&Refusal::Replaced(own));
         let calls = |link: &Link| link.state.refusal().as_ref().is_some_and(excludes);
-        links.values().any(calls) && !links.values().any(|link| *link.state.connected.borrow())
+        links.values().any(calls) && !links.values().any(|link| link.state.is_connected())
     }
 
     /// Whether large data does not get through to this peer: see [`PeerLink::stalled`].
@@ -282,7 +282,7 @@ impl Links {
                 id,
                 address: known.address,
                 note: known.note,
-                connected: *link.state.connected.borrow(),
+                connected: link.state.is_connected(),
                 error: link.state.error().clone(),
                 stalled: link.state.was_stalled(),
                 dropped: link.state.dropped.load(Ordering::Relaxed),

@@ -67,9 +67,15 @@ impl LinkState {
         self.error.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// Releases the lock at once. A borrow in a larger expression would keep it, and a second one
+    /// behind a waiting writer is a deadlock.
+    pub(super) fn is_connected(&self) -> bool {
+        *self.connected.borrow()
+    }
+
     pub(super) fn is_stalled(&self) -> bool {
         let is_stalled = |timer: &ReceiptTimer| timer.is_stalled_beside(&self.urgent);
-        *self.connected.borrow() && (is_stalled(&self.entries) || is_stalled(&self.pieces))
+        self.is_connected() && (is_stalled(&self.entries) || is_stalled(&self.pieces))
     }
 
     /// Whether the link was stalled lately. The peer closes a stalled connection, and the next one
@@ -79,7 +85,7 @@ impl LinkState {
         if self.is_stalled() {
             *stalled_at = Some(Instant::now());
         }
-        *self.connected.borrow() && stalled_at.is_some_and(|at| at.elapsed() < STALL_REMEMBERED)
+        self.is_connected() && stalled_at.is_some_and(|at| at.elapsed() < STALL_REMEMBERED)
     }
 
     pub(super) fn drop_one(&self) {

@@ -77,3 +77,20 @@ async fn a_change_of_members_ends_the_backoff() {
     run_tasks().await;
     assert_eq!(links.refusal(), None, "another attempt has replaced the refusal");
 }
+
+/// A simulation has one thread, and cannot show this.
+#[tokio::test]
+async fn statuses_while_a_link_changes_do_not_deadlock() {
+    let (links, (done, ended)) = (links(), std::sync::mpsc::channel());
+    let state = Arc::clone(&links.links()[&id(2)].state);
+    let reader = std::thread::spawn(move || {
+        (0..20_000).for_each(|_| drop(links.statuses()));
+        done.send(())
+    });
+    std::thread::spawn(move || {
+        while !reader.is_finished() {
+            state.connected.send_replace(true);
+        }
+    });
+    ended.recv_timeout(Duration::from_secs(60)).expect("the statuses are read");
+}
