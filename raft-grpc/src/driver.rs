@@ -361,8 +361,8 @@ impl Driver {
         }
         for event in events.drain(..) {
             follow_members(self.group, &event, &self.node, &self.identity, &self.links);
-            if let Event::Role { role: RoleKind::Follower, leader: Some(_), .. } = event {
-                self.state.full_disk.on_other_leader();
+            if let Event::Role { role, leader, .. } = event {
+                self.state.full_disk.on_role(role, leader);
             }
             // In this order, so that the caller of a transfer finds the new leader published.
             self.publisher.on_event(&event);

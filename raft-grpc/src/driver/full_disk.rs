@@ -10,7 +10,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use raft_core::{Entry, Envelope, Instant as Moment, Message, Payload};
+use raft_core::{Entry, Envelope, Instant as Moment, Message, NodeId, Payload, RoleKind};
 use raft_wal::{Space, Wal};
 
 /// The size of a batch without its entries, including a vote and a truncation.
@@ -104,9 +104,17 @@ impl FullDisk {
         self.segment_bytes / 4
     }
 
-    /// Notes that another node leads. Stepping down is not enough: this node may be elected again.
-    pub(crate) fn on_other_leader(&mut self) {
-        self.has_handed_over |= self.offer_again_at.is_some();
+    /// Notes a new role of this node.
+    pub(crate) fn on_role(&mut self, role: RoleKind, leader: Option<NodeId>) {
+        match (role, leader) {
+            // Stepping down is not enough: this node may be elected again.
+            (RoleKind::Follower, Some(_)) => self.has_handed_over |= self.offer_again_at.is_some(),
+            // The leader has failed. A transfer has no pre-vote, so this starts no circle.
+            (RoleKind::PreCandidate, _) => {
+                (self.offer_again_at, self.has_handed_over) = (None, false)
+            }
+            _ => {}
+        }
     }
 
     /// Whether this node, if it leads, should offer its leadership now.
@@ -174,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn leadership_is_offered_until_somebody_takes_it_and_then_not_again_before_there_is_room() {
+    fn leadership_is_offered_until_taken_and_again_after_an_election() {
         let mut disk = FullDisk::new(64 << 10);
         let at = |seconds| Moment::default().after(Duration::from_secs(seconds));
         disk.begin_turn(Space::Ample, 32 << 10);
@@ -187,8 +195,10 @@ mod tests {
             assert!(disk.offers_leadership(true, at(start + 5)), "nobody took it");
             assert!(!disk.offers_leadership(false, at(start + 6)));
             assert!(disk.offers_leadership(true, at(start + 10)), "the target lost its election");
-            disk.on_other_leader();
+            disk.on_role(RoleKind::Follower, NodeId::new(2));
             assert!(!disk.offers_leadership(true, at(start + 20)), "it came back");
+            disk.on_role(RoleKind::PreCandidate, None);
+            assert!(disk.offers_leadership(true, at(start + 21)), "the other leader has failed");
             disk.begin_turn(Space::Ample, 32 << 10);
         }
     }

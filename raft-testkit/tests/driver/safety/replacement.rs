@@ -172,15 +172,16 @@ fn old_machine_that_boots_during_its_replacement_does_not_become_the_member() {
         cluster.until_named();
         cluster.agreed_state();
         cluster.kill(3);
-        cluster.leading().remove_member(id(3)).expect("a majority runs");
+        let leader = cluster.leading();
+        leader.remove_member(id(3)).expect("a majority runs");
         let new = cluster.add_joining(3);
-        cluster.leading().add_member(id(3), &cluster.address(new)).expect("a majority runs");
+        leader.add_member(id(3), &cluster.address(new)).expect("a majority runs");
         cluster.start(3);
         let later = world().now() + Duration::from_secs(4);
         until("several attempts to connect", || world().now() >= later);
-        assert_eq!(cluster.leading().status().raft.membership.directory(id(3)), None);
+        assert_eq!(leader.status().raft.membership.directory(id(3)), None);
         cluster.start(new);
-        cluster.leading().promote(id(3)).expect("the new machine catches up");
+        leader.promote(id(3)).expect("the new machine catches up");
         until("its vote", || cluster.node(new).status().raft.membership.is_voter(id(3)));
     });
 }
