@@ -1,4 +1,4 @@
-#![doc = include_str!("../README.md")]
+//! The whole service in a deterministic simulation: see README.md. [`run`] is one seed.
 
 pub mod campaign;
 pub mod clients;
