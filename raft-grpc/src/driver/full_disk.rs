@@ -111,7 +111,7 @@ impl FullDisk {
             (RoleKind::Follower, Some(_)) => self.has_handed_over |= self.offer_again_at.is_some(),
             // The leader has failed. A transfer has no pre-vote, so this starts no circle.
             (RoleKind::PreCandidate, _) => {
-                (self.offer_again_at, self.has_handed_over) = (None, false)
+                (self.offer_again_at, self.has_handed_over) = (None, false);
             }
             _ => {}
         }
