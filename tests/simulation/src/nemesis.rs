@@ -259,7 +259,7 @@ impl Nemesis {
                 match kind {
                     Kind::Partition => pairs.extend([out, back]),
                     Kind::PartialPartition | Kind::Delay | Kind::LowBandwidth if site.one_in(2) => {
-                        pairs.extend([out, back])
+                        pairs.extend([out, back]);
                     }
                     Kind::PartialPartition => {}
                     _ => pairs.push(if sends { out } else { back }),
