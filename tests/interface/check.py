@@ -146,6 +146,18 @@ class Interface:
         self.names: dict[Item, list[str]] = defaultdict(list)
         for name, crate in self.crates.items():
             self.visit(name, crate["root"], name)
+        for name in self.crates:
+            self.add_implementors(name)
+
+    def add_implementors(self, crate: str) -> None:
+        """Adds this crate's implementations to the traits of the other crates, whose JSON lacks them."""
+        for item in self.crates[crate]["index"].values():
+            block = item["inner"].get("impl")
+            trait = block and block["trait"] and self.crates[crate]["paths"].get(str(block["trait"]["id"]))
+            home = trait and trait["crate_id"] != 0 and self.homes.get((tuple(trait["path"]), "trait"))
+            if home and (fact := self.implementation(crate, block, trait["path"][-1])):
+                for path in self.names.get(home, []):
+                    self.facts[path].append(fact)
 
     def visit(self, crate: str, key: Json, path: str) -> None:
         index = self.crates[crate]["index"]
