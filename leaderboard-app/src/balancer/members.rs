@@ -57,7 +57,8 @@ impl Members {
             let (mut used, mut left): (Vec<_>, Vec<_>) = (all.to_vec(), Vec::new());
             past.retain(|(address, _)| !all.iter().any(|node| node.address() == address));
             let choice = self.nodes.choice();
-            let told = self.ask(&all, choice.as_ref()).await;
+            let Some(told) = self.ask(&all, choice.as_ref()).await else { continue };
+            let may_drop_twins = choice.is_some() || !told.descriptions.is_empty();
             // The members of a stranger would outvote the balancer's own nodes for good.
             if !self.confirm(choice, &told) {
                 if !std::mem::replace(&mut is_warned, true) {
@@ -85,7 +86,7 @@ impl Members {
             // A node in --nodes may turn out to be one that was found under another name.
             let mut ids = BTreeSet::new();
             let is_twin = |node: &mut Arc<Node>| {
-                !node.is_down() && node.id().is_some_and(|id| !ids.insert(id))
+                may_drop_twins && !node.is_down() && node.id().is_some_and(|id| !ids.insert(id))
             };
             left.extend(used.extract_if(.., is_twin));
             let is_gone = |node: &Arc<Node>| node.id().is_some_and(|id| told.has_left(id));
@@ -168,7 +169,9 @@ impl Members {
     }
 
     /// Asks all nodes that answer who the members are.
-    async fn ask(&self, all: &[Arc<Node>], choice: Option<&Choice>) -> MemberReports {
+    /// `None` if the nodes will have an id, and none is known yet: a stranger that changed the list
+    /// now could be half of it later.
+    async fn ask(&self, all: &[Arc<Node>], choice: Option<&Choice>) -> Option<MemberReports> {
         let (mut answers, mut asked) = (JoinSet::new(), 0);
         for node in all.iter().filter(|node| node.is_healthy()) {
             asked += 1;
@@ -183,15 +186,16 @@ impl Members {
             });
         }
         let answers = answers.join_all().await;
+        if choice.is_none() && answers.iter().flatten().any(|it| it.get("cluster_id").is_some()) {
+            return None;
+        }
         // A node that does not know its cluster yet may be describing another one.
-        let is_unsure = |it: &Value| choice.is_some() && it.get("cluster_id") == Some(&Value::Null);
+        let is_unsure = |it: &Value| it.get("cluster_id") == Some(&Value::Null);
         let read = |it| {
             Some(it).filter(|it| !is_unsure(it)).and_then(|it| serde_json::from_value(it).ok())
         };
-        MemberReports {
-            asked,
-            descriptions: answers.into_iter().flatten().filter_map(read).collect(),
-        }
+        let descriptions = answers.into_iter().flatten().filter_map(read).collect();
+        Some(MemberReports { asked, descriptions })
     }
 
     /// Whether this is the address of the balancer itself, which would forward requests to itself.

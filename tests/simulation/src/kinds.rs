@@ -71,6 +71,8 @@ kinds! {
         Add,
         /// A node is removed.
         Remove,
+        /// A node is added, and another one removed right after.
+        Migrate,
         /// A machine dies, and keeps its disk.
         LoseMachine,
         /// A node starts again with an empty disk.

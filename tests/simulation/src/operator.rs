@@ -72,6 +72,11 @@ impl Operator {
         let may_change = is_whole && site.has_addresses();
         match kind {
             Kind::Add if may_change && members.len() < VOTERS_MAX => self.add(cluster, None).await,
+            Kind::Migrate if may_change && members.len() < VOTERS_MAX => {
+                self.add(cluster, None).await;
+                self.remove(cluster, node).await;
+                self.dismiss(node);
+            }
             Kind::Remove if may_change && members.len() >= 3 => {
                 self.remove(cluster, node).await;
                 self.dismiss(node);
