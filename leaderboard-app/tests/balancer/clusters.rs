@@ -227,3 +227,18 @@ async fn write_with_unknown_outcome_is_not_retried_in_the_next_cluster() {
     assert_eq!(front.post("/add_vote", "{}").await.json()["outcome"], "unknown");
     assert_eq!(front.post("/add_vote", "{}").await.text(), "counted by the second");
 }
+
+/// A shorter list would let a stranger be half of it.
+#[tokio::test]
+async fn members_that_nodes_without_an_id_name_do_not_shorten_the_list() {
+    let description = json!({ "cluster_id": null, "members": [{ "id": 3 }] }).to_string();
+    let describe = move |_: &Seen| Act::ok(&description);
+    let nodes = [fake::Node::start(describe.clone()).await, fake::Node::start(describe).await];
+    nodes[0].answer_probes(Probes::Names(1, 0));
+    nodes[1].answer_probes(Probes::Names(3, 0));
+    let mut config = config(&[&nodes[0], &nodes[1]]);
+    config.probe_interval = Duration::from_millis(20);
+    let front = Front::with(config).await;
+    fake::until("several rounds", || nodes[1].seen().len() >= 4).await;
+    assert_eq!(foreign(&front).await.len(), 2);
+}
