@@ -20,7 +20,7 @@ use crate::process::{Hardware, Process};
 use crate::sockets::{Directory, Dns, Sockets};
 use crate::trace::Trace;
 
-/// What the machines of a world share.
+/// The state that the machines of a world share.
 pub(crate) struct Shared {
     pub(crate) now: Cell<Duration>,
     pub(crate) rng: RefCell<Rng>,

@@ -27,7 +27,7 @@ pub(crate) const TICK: Duration = Duration::from_millis(1);
 /// The wall clock at the beginning of every world: noon on 5 January 2026.
 const EPOCH: Duration = Duration::from_secs(1_767_614_400);
 
-/// What a process has of its machine.
+/// The parts of its machine that a process uses.
 #[derive(Clone)]
 pub(crate) struct Hardware {
     pub(crate) disk: SimDisk,

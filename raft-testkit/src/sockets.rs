@@ -27,7 +27,7 @@ pub enum Dns {
     Failing,
 }
 
-/// What all machines know of each other.
+/// The names and ports of all machines.
 #[derive(Debug, Default)]
 pub(crate) struct Directory {
     pub(crate) names: BTreeMap<String, IpAddr>,

@@ -154,7 +154,7 @@ impl Threads {
 
 impl Drop for Threads {
     fn drop(&mut self) {
-        // What is left waits for ever. Dropping it would run destructors outside its process.
+        // These threads wait for ever. Dropping one would run destructors outside its process.
         std::mem::forget(self.all.take().into_iter().map(|it| it.coroutine).collect::<Vec<_>>());
     }
 }

@@ -237,7 +237,7 @@ impl World {
         self.0.shared.fabric.borrow_mut().links.clear();
     }
 
-    /// What the machines and the test have logged with `tracing`, a line for each event.
+    /// The log that the machines and the test have written with `tracing`, a line for each event.
     #[must_use]
     pub fn trace(&self) -> String {
         self.0.shared.trace.lines().text.clone()

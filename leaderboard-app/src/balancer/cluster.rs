@@ -11,7 +11,7 @@ use crate::edge::headers::RAFT_CLUSTER;
 /// Why a node is not used.
 pub(super) const FOREIGN: &str = "it belongs to another cluster";
 
-/// Why writes are refused while no cluster is confirmed.
+/// Why writes and linearizable reads are refused while no cluster is confirmed.
 pub(super) const UNCONFIRMED: &str = "too few of the balancer's nodes answer for one cluster; \
     start them, or take outdated addresses out of --nodes";
 

@@ -16,7 +16,7 @@ use crate::exit::{BAD_USAGE, Failure};
 pub struct Embedded {
     /// The exit code that the program would have.
     pub exit_code: u8,
-    /// What it would have printed to standard output and standard error, except for log lines.
+    /// The text that it would have printed to standard output and error, except for log lines.
     pub output: String,
 }
 

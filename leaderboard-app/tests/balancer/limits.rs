@@ -160,7 +160,7 @@ async fn a_head_that_is_too_large_is_refused() {
 }
 
 #[test]
-fn who_is_one_too_many_waits_for_whoever_is_served() {
+fn connection_over_the_limit_waits_for_a_busy_one() {
     simulate(async {
         let served = Arc::new(Notify::new());
         let told = Arc::clone(&served);

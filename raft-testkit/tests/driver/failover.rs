@@ -69,7 +69,7 @@ fn a_leader_cut_off_from_its_majority_does_not_answer_as_one() {
 }
 
 #[test]
-fn a_follower_finds_the_new_leader_for_what_was_not_sent() {
+fn unsent_proposal_at_a_follower_reaches_the_new_leader() {
     simulate(|| {
         let mut cluster = Cluster::started(3);
         let leader = cluster.leader();
@@ -91,7 +91,7 @@ fn a_follower_finds_the_new_leader_for_what_was_not_sent() {
 }
 
 #[test]
-fn the_status_tells_who_leads_and_who_is_reachable() {
+fn status_names_the_leader_and_the_reachable_peers() {
     simulate(|| {
         let mut cluster = Cluster::started(3);
         let leader = cluster.leader();

@@ -56,7 +56,7 @@ fn a_half_open_connection_is_noticed_and_replaced() {
 /// accepted. Their callers must get an error as soon as the old leader knows, and not the result of
 /// the entry that replaced theirs.
 #[test]
-fn what_is_overwritten_is_answered_as_not_applied() {
+fn overwritten_proposal_is_answered_as_not_applied() {
     simulate(|| {
         let cluster = Cluster::started(3);
         assert_eq!(cluster.propose(1, 1), Ok(1));
@@ -76,7 +76,7 @@ fn what_is_overwritten_is_answered_as_not_applied() {
 /// A command that was sent to the leader may be applied even if the connection breaks before the
 /// answer arrives: the caller must not get "not applied", and the command must not be resent.
 #[test]
-fn what_was_forwarded_before_the_connection_broke_is_unknown() {
+fn forwarded_proposal_on_a_broken_connection_is_unknown() {
     simulate(|| {
         let cluster = Cluster::started(3);
         let leader = cluster.leader();

@@ -20,7 +20,7 @@ fn a_shutdown_in_the_middle_of_nothing_takes_no_time() {
 }
 
 #[test]
-fn what_does_not_finish_in_the_grace_is_answered_as_unknown() {
+fn proposal_that_outlasts_the_grace_is_answered_as_unknown() {
     simulate(|| {
         let cluster = Cluster::new(1).with(|it| it.shutdown_grace = Duration::from_millis(100));
         let node = cluster.start_all().node(1);

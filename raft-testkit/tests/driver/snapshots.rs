@@ -5,7 +5,7 @@ use raft_grpc::{Consistency, LogIndex};
 use crate::harness::{Cluster, id, simulate, until};
 
 #[test]
-fn who_was_away_for_long_fetches_a_snapshot() {
+fn follower_after_a_long_absence_fetches_a_snapshot() {
     simulate(|| {
         let mut cluster = Cluster::forgetful(3).start_all();
         cluster.node(1).count(100);

@@ -1,4 +1,4 @@
-//! What all parts of a run share: the world, the random choices, and the machines.
+//! The shared state of a run: the world, the random choices, and the machines.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
