@@ -5,7 +5,7 @@ use std::fmt::Write;
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::header::AUTHORIZATION;
+use http::header::{AUTHORIZATION, CONNECTION};
 use http::uri::PathAndQuery;
 use http::{HeaderValue, Request, Response};
 use http_body_util::Full;
@@ -57,6 +57,20 @@ impl NodeClient {
     ) -> Result<Response<Incoming>, legacy::Error> {
         *request.uri_mut() = node.uri(target);
         self.http.request(request).await
+    }
+
+    /// Sends a probe. Unless it `keeps_connection`, the next one connects anew.
+    pub(super) async fn probe(
+        &self,
+        node: &NodeAddress,
+        target: &'static str,
+        keeps_connection: bool,
+    ) -> Result<Response<Incoming>, legacy::Error> {
+        let mut request = Request::new(Full::default());
+        if !keeps_connection {
+            request.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+        }
+        self.send(node, PathAndQuery::from_static(target), request).await
     }
 
     /// Sends a `GET` request of the balancer itself, with the API key of a client, and for the nodes

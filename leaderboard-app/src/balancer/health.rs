@@ -103,7 +103,9 @@ pub(super) async fn ask(
 ) -> Result<Response<Incoming>, String> {
     let host = node.address().authority().host();
     client.resolver().prefetch(host).await.map_err(|error| error.to_string())?;
-    let error = match timeout(limit, client.get(node.address(), PROBE_TARGET, None, None)).await {
+    // An open connection would stay with a stranger after the name has returned to the member.
+    let probe = client.probe(node.address(), PROBE_TARGET, !node.is_down());
+    let error = match timeout(limit, probe).await {
         Ok(Ok(answer)) => return Ok(answer),
         Ok(Err(error)) => describe(&error),
         Err(_) => format!("no answer to a probe within {limit:?}"),

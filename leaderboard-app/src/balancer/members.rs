@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::sync::Arc;
 
+use http::HeaderValue;
 use raft_grpc::Resolver;
 use serde::Deserialize;
 use serde_json::Value;
@@ -57,15 +58,15 @@ impl Members {
             let (mut used, mut left): (Vec<_>, Vec<_>) = (all.to_vec(), Vec::new());
             past.retain(|(address, _)| !all.iter().any(|node| node.address() == address));
             let choice = self.nodes.choice();
-            let Some(told) = self.ask(&all, choice.as_ref()).await else { continue };
-            let may_drop_twins = choice.is_some() || !told.descriptions.is_empty();
+            let told = self.ask(&all, choice.as_ref()).await;
             // The members of a stranger would outvote the balancer's own nodes for good.
-            if !self.confirm(choice, &told) {
-                if !std::mem::replace(&mut is_warned, true) {
-                    warn!("refusing writes: {UNCONFIRMED}");
+            let Some(told) = told.filter(|told| self.confirm(choice.as_ref(), told)) else {
+                let has_id = all.iter().any(|node| node.cluster_id().is_some());
+                if has_id && !std::mem::replace(&mut is_warned, true) {
+                    warn!("refusing writes and linearizable reads: {UNCONFIRMED}");
                 }
                 continue;
-            }
+            };
             if told.asked > 0 && told.descriptions.is_empty() && !is_told {
                 is_told = true;
                 info!(
@@ -85,9 +86,7 @@ impl Members {
             self.add(&told, &all, &mut used, &mut left, &mut refused).await;
             // A node in --nodes may turn out to be one that was found under another name.
             let mut ids = BTreeSet::new();
-            let is_twin = |node: &mut Arc<Node>| {
-                may_drop_twins && !node.is_down() && node.id().is_some_and(|id| !ids.insert(id))
-            };
+            let is_twin = |node: &mut Arc<Node>| told.id_of(node).is_some_and(|id| !ids.insert(id));
             left.extend(used.extract_if(.., is_twin));
             let is_gone = |node: &Arc<Node>| node.id().is_some_and(|id| told.has_left(id));
             if !used.iter().all(is_gone) {
@@ -110,8 +109,8 @@ impl Members {
     }
 
     /// Whether the cluster that has named these members is confirmed, or no node has an id.
-    fn confirm(&self, asked: Option<Choice>, told: &MemberReports) -> bool {
-        let Some(Choice { id, is_confirmed }) = asked else {
+    fn confirm(&self, asked: Option<&Choice>, told: &MemberReports) -> bool {
+        let Some(Choice { id, is_confirmed }) = asked.cloned() else {
             return self.nodes.all().iter().all(|node| node.cluster_id().is_none());
         };
         if !is_confirmed {
@@ -135,7 +134,7 @@ impl Members {
         for place in places {
             let is_it = |node: &Arc<Node>| node.id() == Some(place.id);
             let is_used = |node: &Arc<Node>| {
-                (is_it(node) && !node.is_down())
+                told.id_of(node) == Some(place.id)
                     || node.address().authority().as_str() == authority(&place.http)
             };
             if used.iter().any(is_used) || used.len() >= NODES_MAX {
@@ -195,7 +194,7 @@ impl Members {
             Some(it).filter(|it| !is_unsure(it)).and_then(|it| serde_json::from_value(it).ok())
         };
         let descriptions = answers.into_iter().flatten().filter_map(read).collect();
-        Some(MemberReports { asked, descriptions })
+        Some(MemberReports { cluster: choice.map(|it| it.id.clone()), asked, descriptions })
     }
 
     /// Whether this is the address of the balancer itself, which would forward requests to itself.
@@ -281,12 +280,22 @@ fn authority(http: &str) -> &str {
 /// The descriptions of the members by the nodes that answer.
 #[derive(Debug)]
 struct MemberReports {
+    /// The id of the cluster that they describe. Earlier releases have none.
+    cluster: Option<HeaderValue>,
     /// The number of nodes that answer probes. Some may not have described the cluster.
     asked: usize,
     descriptions: Vec<Description>,
 }
 
 impl MemberReports {
+    /// The number of a node that is up and known to be of this cluster. Any other may be a stranger
+    /// that has no cluster id yet, and must not take the place of the member with its number.
+    fn id_of(&self, node: &Node) -> Option<u64> {
+        let is_known = self.cluster.is_some() || !self.descriptions.is_empty();
+        node.id()
+            .filter(|_| is_known && !node.is_down() && node.claim().id() == self.cluster.as_ref())
+    }
+
     fn is_majority(&self, count: usize) -> bool {
         2 * count > self.asked
     }
@@ -359,7 +368,8 @@ mod tests {
 
     fn told(asked: usize, descriptions: Vec<Value>) -> MemberReports {
         let read = |it| serde_json::from_value(it).unwrap();
-        MemberReports { asked, descriptions: descriptions.into_iter().map(read).collect() }
+        let descriptions = descriptions.into_iter().map(read).collect();
+        MemberReports { cluster: None, asked, descriptions }
     }
 
     fn says(id: u64, http: &str, connected: bool) -> Value {

@@ -242,3 +242,36 @@ async fn members_that_nodes_without_an_id_name_do_not_shorten_the_list() {
     fake::until("several rounds", || nodes[1].seen().len() >= 4).await;
     assert_eq!(foreign(&front).await.len(), 2);
 }
+
+/// Strangers that have taken the places of members could be most of the list later.
+#[tokio::test]
+async fn node_without_a_cluster_id_does_not_evict_the_member_with_its_number() {
+    let description = json!({ "cluster_id": "own", "members": [{ "id": 1 }] }).to_string();
+    let stranger = fake::Node::start(|_: &Seen| Act::ok(r#"{"cluster_id":null}"#)).await;
+    let member = fake::Node::start(move |_: &Seen| Act::ok(&description)).await;
+    stranger.answer_probes(Probes::Names(1, 0));
+    member.answer_probes(Probes::MemberOf("own"));
+    let mut config = config(&[&stranger, &member]);
+    config.probe_interval = Duration::from_millis(20);
+    let front = Front::with(config).await;
+    fake::until("several rounds", || stranger.seen().len() >= 4).await;
+    assert_eq!(foreign(&front).await.len(), 2);
+}
+
+/// Its name may lead back to the member, which an open connection would never notice.
+#[tokio::test(flavor = "multi_thread")]
+async fn stranger_is_probed_on_new_connections() {
+    let (own, other) = (Lone::start().await, Lone::start().await);
+    let addresses = [Address::of(&other).await, Address::of(&own).await, Address::of(&own).await];
+    let nodes = addresses.iter().map(|address| address.0.into()).collect();
+    let probe_interval = Duration::from_millis(20);
+    let front = Front::with(BalancerConfig { nodes, probe_interval, ..config(&[]) }).await;
+    let noticing = async { while !foreign(&front).await[0] {} };
+    within("the stranger to be noticed", noticing).await;
+    addresses[0].1.send_if_modified(|target| {
+        *target = Some(own.node.http_address());
+        false // Open connections stay.
+    });
+    let noticing = async { while foreign(&front).await[0] {} };
+    within("the member to be found", noticing).await;
+}
