@@ -4,8 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use raft_core::{
-    Event, GroupId, Input, Instant as Moment, LogIndex, Node, Output, RoleKind, Snapshot,
-    SnapshotId,
+    GroupId, Input, Instant as Moment, LogIndex, Node, Output, RoleKind, Snapshot, SnapshotId,
 };
 use raft_wal::{Completion, Repair, Wal, WalError};
 
@@ -98,7 +97,7 @@ pub(crate) struct DriverState {
     awaits_snapshot: Vec<Answer<SnapshotId>>,
     changes: PendingChanges,
     transfer: PendingTransfer,
-    full_disk: FullDisk,
+    pub(crate) full_disk: FullDisk,
     /// When a leader next checks whether its log names the directories of all members.
     naming_due: Moment,
 }
@@ -209,9 +208,10 @@ impl Driver {
             self.answer_who_awaits_snapshot(newest, "there is nothing to keep yet");
         }
         self.copy_for_peers(now);
-        for (peer, index) in peers_applied.drain(..) {
-            self.node.note_applied(peer, index);
-            self.watchdog.note_applied(peer, index);
+        for (peer, progress) in peers_applied.drain(..) {
+            self.node.note_applied(peer, progress.applied);
+            self.watchdog.note_applied(peer, progress.applied);
+            self.state.full_disk.note_peer(peer, progress.is_full);
         }
         frames.drain(..).for_each(|frame| self.receive(now, frame));
         for peer in gone.drain(..) {
@@ -225,7 +225,7 @@ impl Driver {
             self.node.step(now, Input::Timer);
         }
         self.name_members(now);
-        self.leave_to_who_has_room(now);
+        self.state.full_disk.transfer_if_full(now, &mut self.node);
         self.watch_progress(now);
         if now >= self.state.sweep_due {
             self.state.sweep_due = now.after(SWEEP_INTERVAL);
@@ -283,20 +283,6 @@ impl Driver {
         // They learn that the requested snapshot is gone, and ask again when the leader offers one.
         for order in self.snapshots.take_awaiting() {
             self.node.step(now, Input::ChunkRead { order, bytes: None });
-        }
-    }
-
-    /// Transfers leadership to another node if this one leads and its disk is full.
-    fn leave_to_who_has_room(&mut self, now: Moment) {
-        let leads = self.node.role().0 == RoleKind::Leader;
-        if self.state.full_disk.offers_leadership(leads, now) {
-            let node = self.publisher.id();
-            match self.node.transfer_leadership(now, None) {
-                Ok(to) => tracing::warn!(%node, "its disk is full: {to} is to lead"),
-                Err(why) => {
-                    tracing::warn!(%node, "its disk is full, and no other node can lead: {why}");
-                }
-            }
         }
     }
 
@@ -361,9 +347,6 @@ impl Driver {
         }
         for event in events.drain(..) {
             follow_members(self.group, &event, &self.node, &self.identity, &self.links);
-            if let Event::Role { role, leader, .. } = event {
-                self.state.full_disk.on_role(role, leader);
-            }
             // In this order, so that the caller of a transfer finds the new leader published.
             self.publisher.on_event(&event);
             self.state.transfer.on_event(self.publisher.id(), &event);

@@ -282,10 +282,12 @@ pub enum Fatal {
     /// continue: a program should exit with code 4.
     #[error(transparent)]
     Disk(#[from] WalError),
-    /// The log's disk no longer responds: the node could not close its log while it stopped.
-    /// Acknowledged entries are safe. A program should exit with code 4, by [`std::process::exit`],
-    /// because a thread may hang in a system call for ever.
-    #[error("the disk of the log does not answer; the log could not be closed")]
+    /// The log's disk or the state machine no longer responds: the node could not close its log
+    /// while it stopped. Acknowledged entries are safe. A program should exit with code 4, by
+    /// [`std::process::exit`], because a thread may hang in a system call for ever.
+    #[error(
+        "the disk of the log does not answer, or the state machine hangs; the log could not be closed"
+    )]
     DiskHangs,
     /// The state machine panicked while it applied an entry. The panic message is on stderr.
     #[error("the state machine panicked; so will every node that applies the same entry")]

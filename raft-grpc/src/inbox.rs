@@ -37,6 +37,15 @@ const GONE_MAX: usize = 16;
 /// the index.
 const PEERS_APPLIED_MAX: usize = 64;
 
+/// What each node sends with its messages, so that a leader can choose a successor.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Progress {
+    /// Its state machine reflects the log up to this index.
+    pub(crate) applied: LogIndex,
+    /// It has no room for entries.
+    pub(crate) is_full: bool,
+}
+
 /// Proposals that the driver has not taken yet. While this queue is full, new ones are refused as
 /// busy.
 const PROPOSALS_MAX: usize = 8192;
@@ -76,7 +85,7 @@ pub(crate) struct Senders {
     pub(crate) completions: mpsc::Sender<Completion>,
     pub(crate) frames: mpsc::Sender<Frame>,
     pub(crate) gone: mpsc::Sender<NodeId>,
-    pub(crate) peers_applied: mpsc::Sender<(NodeId, LogIndex)>,
+    pub(crate) peers_applied: mpsc::Sender<(NodeId, Progress)>,
     pub(crate) proposals: Sender<Proposal>,
     pub(crate) reads: mpsc::Sender<Read>,
     pub(crate) news: NewsSender,
@@ -89,7 +98,7 @@ pub(crate) struct Inbox {
     applied: watch::Receiver<LogIndex>,
     frames: mpsc::Receiver<Frame>,
     gone: mpsc::Receiver<NodeId>,
-    peers_applied: mpsc::Receiver<(NodeId, LogIndex)>,
+    peers_applied: mpsc::Receiver<(NodeId, Progress)>,
     proposals: Receiver<Proposal>,
     reads: mpsc::Receiver<Read>,
     news: mpsc::Receiver<News>,
@@ -140,7 +149,7 @@ pub(crate) struct Turn {
     pub(crate) applied: Option<LogIndex>,
     pub(crate) frames: Vec<Frame>,
     pub(crate) gone: Vec<NodeId>,
-    pub(crate) peers_applied: Vec<(NodeId, LogIndex)>,
+    pub(crate) peers_applied: Vec<(NodeId, Progress)>,
     pub(crate) proposals: Vec<Proposal>,
     pub(crate) reads: Vec<Read>,
     pub(crate) news: Vec<News>,

@@ -252,8 +252,9 @@ impl Recovered {
             in_flight: AtomicUsize::new(0),
             meters: RequestMeters::new(),
         });
-        let endpoint =
-            GroupEndpoint::new(senders, orders.clone(), accepts, base, applied.subscribe());
+        let state = DriverState::starting_at(base, config.segment_bytes);
+        let (index, is_full) = (applied.subscribe(), state.full_disk.flag());
+        let endpoint = GroupEndpoint::new(senders, orders.clone(), accepts, base, index, is_full);
         network.groups.open(group, endpoint);
         let driver = Driver {
             inbox,
@@ -271,7 +272,7 @@ impl Recovered {
             event_logger: EventLogger::new(),
             bootstrap,
             watchdog: Watchdog::new(config.election_timeout),
-            state: DriverState::starting_at(base, config.segment_bytes),
+            state,
         };
         let task =
             Ending { group, stop_tokens, network: Arc::clone(network), is_alone }.spawn(driver);

@@ -53,8 +53,8 @@ fn is_weak_read(request: &Request) -> bool {
 }
 
 /// Whether the cluster works without an id, which it gets only when all voters are up and upgraded.
-/// A node without a leader, or alone, may be about to found a second cluster.
+/// Any other node without an id may be bootstrapping a second cluster.
 fn works_unnamed(api: &Api) -> bool {
-    let status = api.raft.status().raft;
-    status.leader.is_some() && status.membership.voters().len() > 1
+    let status = api.raft.status();
+    status.raft.leader.is_some() && status.awaits_upgrade.is_some()
 }

@@ -2,15 +2,19 @@
 //!
 //! Writes become durable in order, so a vote after commands that wait for space would wait too, and
 //! delay an election. So the log gets only commands that certainly fit, and the last space is
-//! reserved for votes. A leader refuses proposals and offers its leadership to another node, which
-//! may have space. A follower drops messages with commands: to the leader they seem lost, so it
+//! reserved for votes. A leader refuses proposals and transfers its leadership to a node that
+//! reports space. A follower drops messages with commands: to the leader they seem lost, so it
 //! sends few of them, and heartbeats still arrive. Both serve reads. When there is space again,
 //! writes resume automatically.
 
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use raft_core::{Entry, Envelope, Instant as Moment, Message, NodeId, Payload, RoleKind};
+use raft_core::{Entry, Envelope, Instant as Moment, Message, Node, NodeId, Payload, RoleKind};
 use raft_wal::{Space, Wal};
 
 /// The size of a batch without its entries, including a vote and a truncation.
@@ -18,22 +22,26 @@ const BATCH_BYTES: u64 = 1024;
 /// The size of an entry without its command: the header of its record, and padding.
 const ENTRY_BYTES: u64 = 56;
 
-/// How long an offer of leadership stands before the next one.
-const OFFER_INTERVAL: Duration = Duration::from_secs(5);
+/// How long after a transfer of leadership the next one may begin.
+const TRANSFER_INTERVAL: Duration = Duration::from_secs(5);
 
-/// The free space of the log, and the state of the leadership offer.
+/// How often a leader looks for a successor while it finds none.
+const SEARCH_INTERVAL: Duration = Duration::from_millis(100);
+
+/// The free space of the log, here and at the peers.
 #[derive(Debug, Default)]
 pub(crate) struct FullDisk {
-    is_full: bool,
+    /// Shared with the links, which send it to the peers.
+    is_full: Arc<AtomicBool>,
     /// How many bytes the log can still take in this turn.
     room: u64,
     /// The size of a segment.
     segment_bytes: u64,
-    /// When to offer leadership again if no node took it.
-    offer_again_at: Option<Moment>,
-    /// Another node took the leadership since the disk became full. If all disks are full, the
-    /// leadership must not go round in circles and use up the space reserved for votes.
-    has_handed_over: bool,
+    /// The peers whose disks are full. Passing leadership round among them would use up the space
+    /// that is reserved for votes.
+    full_peers: BTreeSet<NodeId>,
+    /// When a leader looks for a successor next. `None` until it has looked.
+    transfer_due: Option<Moment>,
 }
 
 impl FullDisk {
@@ -49,22 +57,24 @@ impl FullDisk {
     }
 
     fn begin_turn(&mut self, space: Space, room: u64) {
-        self.is_full = space == Space::Low;
+        self.is_full.store(space == Space::Low, Ordering::Relaxed);
         self.room = room;
-        if !self.is_full {
-            (self.offer_again_at, self.has_handed_over) = (None, false);
-        }
     }
 
     /// Whether proposals should wait in their queue until the next segment is prepared. False if
     /// the disk is full: then they are refused.
     pub(crate) fn is_short_of_room(&self) -> bool {
-        !self.is_full && self.room < self.moderate_bytes()
+        !self.is_full() && self.room < self.moderate_bytes()
     }
 
     /// Whether the disk is full.
     pub(crate) fn is_full(&self) -> bool {
-        self.is_full
+        self.is_full.load(Ordering::Relaxed)
+    }
+
+    /// The same for other tasks.
+    pub(crate) fn flag(&self) -> Arc<AtomicBool> {
+        Arc::clone(&self.is_full)
     }
 
     /// Whether the log has space for these commands.
@@ -86,7 +96,7 @@ impl FullDisk {
     }
 
     fn take(&mut self, bytes: u64) -> bool {
-        if self.is_full {
+        if self.is_full() {
             return false;
         }
         // A larger batch may never fit beside the headers and the reserve, so it gets its own
@@ -104,34 +114,41 @@ impl FullDisk {
         self.segment_bytes / 4
     }
 
-    /// Notes a new role of this node.
-    pub(crate) fn on_role(&mut self, role: RoleKind, leader: Option<NodeId>) {
-        match (role, leader) {
-            // Stepping down is not enough: this node may be elected again.
-            (RoleKind::Follower, Some(_)) => self.has_handed_over |= self.offer_again_at.is_some(),
-            // The leader has failed. A transfer has no pre-vote, so this starts no circle.
-            (RoleKind::PreCandidate, _) => {
-                (self.offer_again_at, self.has_handed_over) = (None, false);
-            }
-            _ => {}
+    pub(crate) fn note_peer(&mut self, peer: NodeId, is_full: bool) {
+        if is_full {
+            self.full_peers.insert(peer);
+        } else {
+            self.full_peers.remove(&peer);
         }
     }
 
-    /// Whether this node, if it leads, should offer its leadership now.
-    pub(crate) fn offers_leadership(&mut self, leads: bool, now: Moment) -> bool {
-        let is_due = self.offer_again_at.is_none_or(|at| at <= now);
-        let offers = leads && self.is_full && !self.has_handed_over && is_due;
-        if offers {
-            self.offer_again_at = Some(now.after(OFFER_INTERVAL));
+    /// If the node leads with a full disk, transfers its leadership to the peer with room that has
+    /// most of the log.
+    pub(crate) fn transfer_if_full(&mut self, now: Moment, node: &mut Node) {
+        if !self.is_full() || node.role().0 != RoleKind::Leader {
+            self.transfer_due = None;
+            return;
         }
-        offers
+        if self.transfer_due.is_some_and(|due| now < due) {
+            return;
+        }
+        let mut status = node.status();
+        status.peers.retain(|peer| !self.full_peers.contains(&peer.id));
+        status.peers.sort_by_key(|peer| Reverse(peer.match_index));
+        let transfer = |id| node.transfer_leadership(now, Some(id)).ok();
+        let successor = status.peers.iter().map(|peer| peer.id).find_map(transfer);
+        let pause = if successor.is_some() { TRANSFER_INTERVAL } else { SEARCH_INTERVAL };
+        let (node, is_first) = (status.id, self.transfer_due.replace(now.after(pause)).is_none());
+        if let Some(to) = successor {
+            tracing::warn!(target: "raft_grpc::driver", %node, "its disk is full: {to} is to lead");
+        } else if is_first {
+            tracing::warn!(target: "raft_grpc::driver", %node, "its disk is full, and no other node can lead yet");
+        }
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
     use bytes::Bytes;
     use raft_core::{
         Entries, Entry, GroupId, Incarnation, LogIndex, LogPosition, Membership, NodeId, Payload,
@@ -179,28 +196,6 @@ mod tests {
         assert!(!disk.admits_commands(&command) && !disk.is_short_of_room());
         disk.begin_turn(Space::Ample, 32 << 10);
         assert!(disk.admits(&append(1)));
-    }
-
-    #[test]
-    fn leadership_is_offered_until_taken_and_again_after_an_election() {
-        let mut disk = FullDisk::new(64 << 10);
-        let at = |seconds| Moment::default().after(Duration::from_secs(seconds));
-        disk.begin_turn(Space::Ample, 32 << 10);
-        assert!(!disk.offers_leadership(true, at(0)));
-        for start in [0, 100] {
-            disk.begin_turn(Space::Low, 32 << 10);
-            assert!(!disk.offers_leadership(false, at(start)), "it does not lead");
-            assert!(disk.offers_leadership(true, at(start)));
-            assert!(!disk.offers_leadership(true, at(start + 1)), "the first offer stands");
-            assert!(disk.offers_leadership(true, at(start + 5)), "nobody took it");
-            assert!(!disk.offers_leadership(false, at(start + 6)));
-            assert!(disk.offers_leadership(true, at(start + 10)), "the target lost its election");
-            disk.on_role(RoleKind::Follower, NodeId::new(2));
-            assert!(!disk.offers_leadership(true, at(start + 20)), "it came back");
-            disk.on_role(RoleKind::PreCandidate, None);
-            assert!(disk.offers_leadership(true, at(start + 21)), "the other leader has failed");
-            disk.begin_turn(Space::Ample, 32 << 10);
-        }
     }
 
     #[test]

@@ -92,21 +92,23 @@ impl Driver {
         {
             return Err(OrderError::Leaving(id));
         }
-        let mut promotes = false;
+        let (mut promotes, mut lacks_directory) = (false, false);
         for id in edit.promoted(&status.membership) {
             promotes = true;
             // Uses the node's current status: the last published one may be older than the learner.
             has_caught_up(&status, id)?;
             // A node votes only if its own log has its directory, so the directory is recorded
-            // first.
-            if status.membership.directory(id).is_none()
-                && let Some(older) = self.older_member(&status.membership)
-                && older != id
-            {
-                return Err(OrderError::OlderMember { id, older });
+            // first. Only a node of an earlier release needs none.
+            if status.membership.directory(id).is_none() {
+                match self.older_member(&status.membership) {
+                    Some(older) if older == id => {}
+                    Some(older) => return Err(OrderError::OlderMember { id, older }),
+                    None => lacks_directory = true,
+                }
             }
         }
-        if promotes && self.named(&status.membership, &status.membership) != status.membership {
+        let may_name = || self.named(&status.membership, &status.membership) != status.membership;
+        if lacks_directory || promotes && may_name() {
             self.state.naming_due = now;
             self.name_members(now);
             return Err(ChangeRefusal::InFlight { index: status.membership_index }.into());

@@ -169,6 +169,9 @@ impl Driver {
         let ahead = self.watchdog.check_apply(now, &status);
         let stall = self.watchdog.check_commit(now, &status, |id| self.links.is_stalled(id));
         let node = status.id;
+        let is_unnamed = self.node.cluster_id().is_none();
+        let older = is_unnamed.then(|| self.older_member(&status.membership)).flatten();
+        self.publisher.set_awaits_upgrade(older);
         self.publisher.set_stall(stall.or(ahead.as_ref().map(|_| Stall::Apply)));
 
         if let Some(stall) = stall.filter(|&it| self.watchdog.should_step_down(it, now, &status)) {

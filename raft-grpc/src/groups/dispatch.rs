@@ -16,7 +16,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::inbox::pending::{Accepts, Proposal};
-use crate::inbox::{Frame, Senders};
+use crate::inbox::{Frame, Progress, Senders};
 use crate::orders::Orders;
 use crate::queue::Sender;
 use crate::telemetry::meters::undelivered_messages;
@@ -35,11 +35,12 @@ pub(crate) struct Groups {
 pub(crate) struct GroupEndpoint {
     pub(crate) frames: mpsc::Sender<Frame>,
     pub(crate) gone: mpsc::Sender<NodeId>,
-    /// The applied indexes of the peers' state machines.
-    pub(crate) peers_applied: mpsc::Sender<(NodeId, LogIndex)>,
+    pub(crate) peers_applied: mpsc::Sender<(NodeId, Progress)>,
     /// The applied index of this node's state machine: at the start, and since then.
     pub(crate) base: LogIndex,
     pub(crate) applied: watch::Receiver<LogIndex>,
+    /// Whether this node's disk is full.
+    pub(crate) is_full: Arc<AtomicBool>,
     pub(crate) proposals: Sender<Proposal>,
     pub(crate) orders: Orders,
     pub(crate) accepts: Accepts,
@@ -76,15 +77,17 @@ impl Groups {
         }
     }
 
-    /// The applied index of a group's state machine, if the group runs here.
-    pub(crate) fn applied(&self, group: GroupId) -> Option<LogIndex> {
-        self.endpoint(group).map(|endpoint| endpoint.base.max(*endpoint.applied.borrow()))
+    /// The progress of this node in a group, if the group runs here.
+    pub(crate) fn progress(&self, group: GroupId) -> Option<Progress> {
+        let endpoint = self.endpoint(group)?;
+        let applied = endpoint.base.max(*endpoint.applied.borrow());
+        Some(Progress { applied, is_full: endpoint.is_full.load(Ordering::Relaxed) })
     }
 
-    /// Notifies a group of the applied index of a peer's state machine.
-    pub(crate) fn tell_applied(&self, group: GroupId, peer: NodeId, index: LogIndex) {
+    /// Notifies a group of the progress of a peer.
+    pub(crate) fn report_progress(&self, group: GroupId, peer: NodeId, progress: Progress) {
         if let Some(endpoint) = self.endpoint(group) {
-            let _ = endpoint.peers_applied.try_send((peer, index)); // Sent again soon.
+            let _ = endpoint.peers_applied.try_send((peer, progress)); // Sent again soon.
         }
     }
 
@@ -124,10 +127,22 @@ impl GroupEndpoint {
         accepts: Accepts,
         base: LogIndex,
         applied: watch::Receiver<LogIndex>,
+        is_full: Arc<AtomicBool>,
     ) -> Self {
         let Senders { frames, gone, peers_applied, proposals, .. } = senders;
         let is_behind = AtomicBool::new(false);
-        Self { frames, gone, peers_applied, base, applied, proposals, orders, accepts, is_behind }
+        Self {
+            frames,
+            gone,
+            peers_applied,
+            base,
+            applied,
+            is_full,
+            proposals,
+            orders,
+            accepts,
+            is_behind,
+        }
     }
 
     /// Returns false if the messages were dropped.
@@ -202,6 +217,7 @@ mod tests {
             peers_applied: mpsc::channel(1).0,
             base: LogIndex(0),
             applied: watch::channel(LogIndex(0)).1,
+            is_full: Arc::default(),
             proposals,
             orders,
             accepts: Accepts { command_bytes_max: 1, knows: |_| true },

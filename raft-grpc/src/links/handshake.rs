@@ -282,6 +282,11 @@ impl Identity {
             if let Err(why) = self.judge(&peer, Admission::admit) {
                 return why;
             }
+            // Only a handshake records the directory of a node that has become a member since.
+            let id = peer.process.id;
+            if self.admission().is_newcomer(id) && self.last_met(id).is_none() {
+                return Refusal::NeverMet(id);
+            }
         }
     }
 

@@ -270,7 +270,7 @@ impl Links {
 
     /// Whether large data does not get through to this peer: see [`PeerLink::stalled`].
     pub(crate) fn is_stalled(&self, peer: NodeId) -> bool {
-        self.links().get(&peer).is_some_and(|link| link.state.is_stalled())
+        self.links().get(&peer).is_some_and(|link| link.state.was_stalled())
     }
 
     /// The status of all links, in order of the peers' ids.
@@ -411,11 +411,13 @@ impl LinkTask {
         Ok(opened)
     }
 
-    /// The applied indexes of this node's state machines, for the groups of these messages.
+    /// The progress of this node in the groups of these messages.
     fn applied(&self, envelopes: &[wire::Envelope]) -> Vec<wire::frame::Applied> {
         let groups: BTreeSet<u64> = envelopes.iter().map(|envelope| envelope.group).collect();
         let applied = |group| {
-            Some(wire::frame::Applied { group, index: self.groups.applied(GroupId(group))?.0 })
+            let progress = self.groups.progress(GroupId(group))?;
+            let (index, is_full) = (progress.applied.0, progress.is_full);
+            Some(wire::frame::Applied { group, index, is_full })
         };
         groups.into_iter().filter_map(applied).collect()
     }

@@ -14,6 +14,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 use crate::error::NotApplied;
 use crate::groups::dispatch::Groups;
+use crate::inbox::Progress;
 use crate::inbox::pending::{Answer, Forwarded, Proposal, Waiter};
 use crate::links::connect::{FRAME_BYTES_TARGET, GREETING_TIMEOUT};
 use crate::links::convert::{answer_to_wire, order_from_wire, order_outcome_to_wire};
@@ -260,12 +261,9 @@ impl Messages {
                 }
             };
             self.links.heard(self.visit.peer.process.id, frame.clock_ms);
-            for wire::frame::Applied { group, index } in frame.applied {
-                self.groups.tell_applied(
-                    GroupId(group),
-                    self.visit.peer.process.id,
-                    LogIndex(index),
-                );
+            for wire::frame::Applied { group, index, is_full } in frame.applied {
+                let progress = Progress { applied: LogIndex(index), is_full };
+                self.groups.report_progress(GroupId(group), self.visit.peer.process.id, progress);
             }
             let envelopes = frame.envelopes.into_iter();
             let envelopes = envelopes.map(|envelope| self.check(envelope));

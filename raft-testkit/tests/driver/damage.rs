@@ -1,10 +1,12 @@
 //! Logs that are damaged, missing or out of room, while the other nodes have theirs.
 
+use std::time::Duration;
+
 use raft_grpc::NotApplied;
 use raft_testkit::Machine;
 use raft_wal::Space;
 
-use crate::harness::{Cluster, finish, simulate, until};
+use crate::harness::{Cluster, finish, pass, simulate, until};
 
 /// Changes a byte in the first batch of the last segment, after the two copies of its header.
 fn damage(machine: &Machine) {
@@ -116,5 +118,27 @@ fn a_leader_on_a_full_disk_lets_another_one_lead_and_catches_up_when_there_is_ro
         let sum = full.propose(0).expect("it has room");
         assert!((acknowledged..=acknowledged + unsure).contains(&sum), "{sum}");
         assert_eq!(cluster.agreed_state().0, sum);
+    });
+}
+
+#[test]
+fn leader_with_all_disks_full_stays_until_a_follower_has_room() {
+    simulate(|| {
+        let cluster = Cluster::new(3).with(|it| it.segment_bytes = 64 << 10).start_all();
+        cluster.leading().propose(1).expect("nothing is broken");
+        let disks: Vec<_> = (1..=3).map(|id| cluster.machine(id).disk()).collect();
+        disks.iter().for_each(|disk| disk.set_capacity(Some(disk.used_bytes())));
+        until("all disks to be full", || {
+            let _ = finish(cluster.leading().submit(vec![0; 10_000].into()));
+            (1..=3).all(|id| cluster.node(id).status().log.space == Space::Low)
+        });
+        pass(Duration::from_secs(10));
+        let (leader, term) = (cluster.leader(), cluster.leading().status().raft.term);
+        pass(Duration::from_secs(40));
+        assert_eq!(cluster.leading().status().raft.term, term, "elections use up the reserve");
+
+        let others = (1..=3).filter(|&id| id != leader);
+        others.for_each(|id| cluster.machine(id).disk().set_capacity(None));
+        until("a write", || cluster.leading().propose(1).is_ok());
     });
 }

@@ -3,11 +3,12 @@
 use std::time::Duration;
 
 use raft_grpc::{
-    Consistency, Joining, Lag, LogIndex, NotApplied, OrderError, ReadError, RoleKind,
+    Consistency, Joining, Lag, LogIndex, NodeConfig, NotApplied, OrderError, ReadError, RoleKind,
     TransferRefusal,
 };
+use raft_testkit::Link;
 
-use crate::harness::{Cluster, Node, id, lines_with, simulate, until, wait_for, world};
+use crate::harness::{Cluster, Node, PATIENCE, id, lines_with, simulate, until, wait_for, world};
 
 /// A cluster of three, and the configuration of a fourth node that can join it.
 fn three_and_one() -> Cluster {
@@ -273,4 +274,45 @@ fn says_that_it_was_removed(cluster: &Cluster, number: usize) {
     let begin = world().now();
     refuses().expect("it stays so");
     assert!(world().now() - begin < Duration::from_secs(2), "it waits for a leader");
+}
+
+/// The service takes writes without a cluster id only during an upgrade.
+#[test]
+fn new_cluster_without_an_id_awaits_no_upgrade() {
+    simulate(|| {
+        let cluster = Cluster::started(3);
+        let mut has_led_without_id = false;
+        until("the cluster's id", || {
+            let all: Vec<_> = (1..=3).map(|number| cluster.node(number).status()).collect();
+            assert!(all.iter().all(|it| it.awaits_upgrade.is_none()));
+            has_led_without_id |=
+                all.iter().any(|it| it.raft.leader.is_some() && it.cluster_id.is_none());
+            all.iter().all(|it| it.cluster_id.is_some())
+        });
+        assert!(has_led_without_id);
+    });
+}
+
+/// A voter whose directory the log does not name never votes.
+#[test]
+fn learner_that_connected_before_the_next_leader_knew_it_is_promoted_with_its_directory() {
+    simulate(|| {
+        let slow = |it: &mut NodeConfig| it.election_timeout = Duration::from_secs(2);
+        let mut cluster = Cluster::new(3).with(slow).start_all();
+        cluster.add_joining(4);
+        cluster.until_named();
+        cluster.start(4);
+        let (leader, next, there) = (cluster.leader(), cluster.follower(), cluster.address(4));
+        let delay = Link::delayed(Duration::from_millis(500));
+        cluster.set_links(delay, |from, to| from == leader && to != 4);
+        let _adding = cluster
+            .node(leader)
+            .spawn(async move |node| node.add_member(id(4), &there, PATIENCE).await);
+        until("the learner to call", || {
+            cluster.node(4).status().peers.iter().any(|it| it.id == id(next) && it.connected)
+        });
+        cluster.node(leader).transfer_leadership(id(next)).expect("it hands over");
+        cluster.node(next).promote(id(4)).expect("it is promoted");
+        assert!(cluster.node(next).status().raft.membership.directory(id(4)).is_some());
+    });
 }

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use raft_grpc::{NotApplied, Stall, Term};
+use raft_grpc::{NodeConfig, NotApplied, Stall, Term};
 use raft_testkit::Link;
 
-use crate::harness::{Cluster, Node, finish, id, lines_with, simulate, until, world};
+use crate::harness::{Cluster, Node, finish, id, lines_with, pass, simulate, until, world};
 
 fn term(cluster: &Cluster, number: usize) -> Term {
     cluster.node(number).status().raft.term
@@ -25,6 +25,29 @@ fn leader_whose_large_packets_are_lost_steps_down_and_names_the_links() {
         assert!(handle.status().peers.iter().all(|link| link.connected && link.stalled));
         assert!(lines_with(&["makes no progress", "check the MTU"]) > 0);
     });
+}
+
+/// Each link is closed and opened again while it stalls, so they need not stall at the same moment.
+#[test]
+fn leader_whose_links_stall_out_of_phase_steps_down() {
+    for offset in [500, 1500, 2500, 3500] {
+        simulate(move || {
+            let slow = |it: &mut NodeConfig| {
+                it.election_timeout = Duration::from_secs(1);
+                it.heartbeat_interval = Duration::from_millis(250);
+            };
+            let cluster = Cluster::new(3).with(slow).start_all();
+            assert_eq!(cluster.propose(1, 1), Ok(1));
+            let (old, first) = (cluster.leader(), cluster.follower());
+            cluster.set_links(Link::with_mtu(1450), |from, to| (from, to) == (old, first));
+            finish(cluster.node(old).submit(vec![0; 3000].into())).expect("one link works");
+            pass(Duration::from_millis(offset));
+            cluster.set_links(Link::with_mtu(1450), |from, _| from == old);
+            let (_stuck, since) = (cluster.node(old).submit(vec![0; 3000].into()), world().now());
+            cluster.successor(old);
+            assert!(world().now() - since < Duration::from_secs(10), "offset {offset}");
+        });
+    }
 }
 
 #[test]

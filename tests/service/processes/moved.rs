@@ -96,6 +96,13 @@ pub(crate) async fn directories_are_upgraded(cluster: &mut Cluster, format: u32)
     cluster.restart(1)?;
     cluster.restart(2)?;
     vote(cluster, &ledger, 50).await?;
+    // Format 2 has no cluster id, and gets one only with node 3. So a balancer can name none yet.
+    let read = http::Request::get(format!("http://{}/top_n_scores", cluster.address_of(1)));
+    let read = read.header("Raft-Cluster", "unknown").body(Default::default())?;
+    let (status, body) = Client::new().send(read).await?;
+    if status.is_success() != (format == 2) {
+        return Err(format!("a read without a cluster id: {body}").into());
+    }
     cluster.restart(3)?;
     vote(cluster, &ledger, 50).await?;
     // Votes from before the upgrade do not count again.

@@ -14,7 +14,7 @@ use crate::links::handshake::Refused;
 use crate::links::receipts::ReceiptTimer;
 use crate::telemetry::meters::dropped_messages;
 
-/// How long the status shows a stall after it has ended.
+/// How long a link counts as stalled after its stalled connection has ended.
 const STALL_REMEMBERED: Duration = Duration::from_secs(5);
 
 #[derive(Debug)]
@@ -73,7 +73,7 @@ impl LinkState {
         *self.connected.borrow()
     }
 
-    pub(super) fn is_stalled(&self) -> bool {
+    fn is_stalled(&self) -> bool {
         let is_stalled = |timer: &ReceiptTimer| timer.is_stalled_beside(&self.urgent);
         self.is_connected() && (is_stalled(&self.entries) || is_stalled(&self.pieces))
     }

@@ -157,6 +157,9 @@ pub mod frame {
         /// The state machine reflects the log up to this index.
         #[prost(uint64, tag = "2")]
         pub index: u64,
+        /// The sender has no room for entries, so a leader with a full disk does not hand over to it.
+        #[prost(bool, tag = "3")]
+        pub is_full: bool,
     }
 }
 /// A message with its addresses.
@@ -1336,4 +1339,4 @@ pub mod raft_server {
 }
 /// The CRC-32C of `proto/raft.proto`.
 #[cfg(test)]
-pub(crate) const CHECKSUM: u32 = 2663905625;
+pub(crate) const CHECKSUM: u32 = 2650679586;

@@ -77,6 +77,12 @@ pub(crate) fn until(what: &str, mut holds: impl FnMut() -> bool) {
     wait_for(what, || holds().then_some(()));
 }
 
+/// Lets this much virtual time pass.
+pub(crate) fn pass(time: Duration) {
+    let end = world().now() + time;
+    until("the time to pass", || world().now() >= end);
+}
+
 /// The result of a task.
 #[track_caller]
 pub(crate) fn finish<T>(mut task: Task<T>) -> T {
