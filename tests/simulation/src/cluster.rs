@@ -33,7 +33,7 @@ pub(crate) struct Cluster {
 impl Cluster {
     /// A cluster of nodes with these numbers, which do not run yet.
     pub(crate) fn new(site: &Rc<Site>, name: &str, ids: &[u64], history: History) -> Rc<Self> {
-        let snapshots = site.pick(&["4KiB", "32KiB", "32MiB"]).unwrap_or_default();
+        let snapshots = site.pick(&["4KiB", "32KiB", "32MiB", "32MiB"]).unwrap_or_default();
         let trailing = site.pick(&["1KiB", "16KiB", "16MiB"]).unwrap_or_default();
         let scrubs = site.pick(&["5s", "1m"]).unwrap_or_default();
         // Heartbeats are most of the work, so the default of 300 ms is rare.

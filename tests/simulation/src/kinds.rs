@@ -71,7 +71,7 @@ kinds! {
         Add,
         /// A node is removed.
         Remove,
-        /// A node is added, and another one removed right after.
+        /// Nodes move to new machines, one by one: one is added, and another removed right after.
         Migrate,
         /// A machine dies, and keeps its disk.
         LoseMachine,
@@ -103,6 +103,8 @@ kinds! {
         RemovedKeepsRunning,
         /// One node is restored from another backup, or from none.
         RestoreFromOtherBackup,
+        /// Only a minority and the retired machines run.
+        MinorityAlone,
         /// A fault is aimed at the leader.
         LeaderHit,
         /// Writes must succeed while a minority stays faulty.

@@ -27,24 +27,30 @@ pub(crate) struct Nemesis {
     /// Nodes of another cluster.
     strangers: Servers,
     faults: Vec<Fault>,
+    /// Faults are few and long, so that a member misses whole procedures.
+    is_lasting: bool,
 }
 
 impl Nemesis {
     pub(crate) fn new(site: &Rc<Site>, strangers: Servers) -> Self {
-        Self { kinds: site.swarm(Kind::FAULTS), site: Rc::clone(site), strangers, faults: vec![] }
+        let (kinds, is_lasting) = (site.swarm(Kind::FAULTS), site.one_in(3));
+        Self { site: Rc::clone(site), kinds, strangers, faults: vec![], is_lasting }
     }
 
     /// Begins and ends faults for this long. Those that have not ended then stay.
     pub(crate) async fn rage(&mut self, cluster: &Cluster, time: Duration) {
         let site = Rc::clone(&self.site);
-        let (end, pause_max) = (site.world.now() + time, site.number(400..=6000));
-        let mut next = site.world.now();
+        let pauses = if self.is_lasting { 2000..=32_000 } else { 50..=site.number(400..=6000) };
+        let (end, mut next) = (site.world.now() + time, site.world.now());
+        if self.is_lasting {
+            next += site.time(100..=32_000);
+        }
         while site.world.now() < end {
             let now = site.world.now();
             self.end_where(|fault| fault.until <= now);
             if now >= next {
                 self.strike(cluster);
-                next = now + site.time(50..=pause_max);
+                next = now + site.time(pauses.clone());
             }
             let wake = self.faults.iter().map(|it| it.until).fold(next.min(end), Duration::min);
             site.world.sleep(wake.saturating_sub(now)).await;
@@ -74,6 +80,19 @@ impl Nemesis {
     /// Turns these servers off, each for a random time.
     pub(crate) fn power_off_all(&mut self, servers: &[Rc<Server>]) {
         servers.iter().for_each(|it| self.power_off(Kind::PowerCut, it));
+    }
+
+    /// Leaves only a minority running, restarted and with all retired machines for company. It
+    /// has the faulty nodes, so whatever it decides by mistake undoes acknowledged writes.
+    pub(crate) fn leave_minority_alone(&mut self, cluster: &Cluster) {
+        let mut nodes = self.site.shuffled(cluster.nodes());
+        nodes.sort_by_key(|it| !self.afflicts(it));
+        let minority = &nodes[..(nodes.len() - 1) / 2];
+        tracing::info!("fault: only {minority:?} and the retired machines run");
+        self.power_off_all(&nodes);
+        self.spare(minority);
+        self.site.bootable().iter().for_each(|it| it.is_enabled.set(true));
+        self.site.count(Kind::MinorityAlone);
     }
 
     pub(crate) fn end_all(&mut self) {
@@ -141,14 +160,14 @@ impl Nemesis {
     }
 
     fn begin(&mut self, kind: Kind, victim: Option<&Rc<Server>>, undo: impl FnOnce() + 'static) {
-        let time = self.site.time(100..=25_000);
+        let time = self.site.time(if self.is_lasting { 15_000..=60_000 } else { 100..=25_000 });
         tracing::info!("fault: {kind:?} {victim:?} for {time:?}");
         let (until, victim) = (self.site.world.now() + time, victim.cloned());
         self.faults.push(Fault { kind, until, victim, links: vec![], undo: Box::new(undo) });
     }
 
     /// Begins a fault for which a node may exit.
-    fn begin_on_disk(&mut self, kind: Kind, victim: &Rc<Server>, undo: impl FnOnce() + 'static) {
+    fn begin_fatal(&mut self, kind: Kind, victim: &Rc<Server>, undo: impl FnOnce() + 'static) {
         let server = Rc::clone(victim);
         server.has_disk_trouble.set(true);
         server.disk_faults.update(|count| count + 1);
@@ -188,7 +207,7 @@ impl Nemesis {
             }
             Kind::StateMachineStall if victim.id != 0 => {
                 machine.stall_threads(Some("apply"));
-                self.begin(kind, Some(victim), move || machine.stall_threads(None));
+                self.begin_fatal(kind, victim, move || machine.stall_threads(None));
             }
             Kind::ClockJump => {
                 let offset = site.time(100..=3_000_000_000).as_millis() as i64;
@@ -220,7 +239,7 @@ impl Nemesis {
             }
             Kind::DiskFull => {
                 disk.set_capacity(Some(disk.used_bytes() + self.site.number(0..=8192)));
-                self.begin_on_disk(kind, victim, move || disk.set_capacity(None));
+                self.begin_fatal(kind, victim, move || disk.set_capacity(None));
             }
             Kind::DiskSlow => {
                 // Not in between: a leader stays while it makes progress, however slowly.
@@ -228,11 +247,11 @@ impl Nemesis {
                 let max =
                     if hangs { Duration::from_secs(1 << 20) } else { self.site.time(20..=1500) };
                 machine.set_sync_time(Some(max));
-                self.begin_on_disk(kind, victim, move || machine.set_sync_time(None));
+                self.begin_fatal(kind, victim, move || machine.set_sync_time(None));
             }
             Kind::DiskError => {
                 disk.inject(DiskFault::Error, self.site.number(0..=30));
-                self.begin_on_disk(kind, victim, move || disk.clear_faults());
+                self.begin_fatal(kind, victim, move || disk.clear_faults());
             }
             _ => {}
         }

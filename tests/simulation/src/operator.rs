@@ -73,9 +73,10 @@ impl Operator {
         match kind {
             Kind::Add if may_change && members.len() < VOTERS_MAX => self.add(cluster, None).await,
             Kind::Migrate if may_change && members.len() < VOTERS_MAX => {
-                self.add(cluster, None).await;
-                self.remove(cluster, node).await;
-                self.dismiss(node);
+                let count = site.number(1..=3) as usize;
+                for node in site.shuffled(members).iter().take(count) {
+                    self.migrate(cluster, node).await;
+                }
             }
             Kind::Remove if may_change && members.len() >= 3 => {
                 self.remove(cluster, node).await;
@@ -164,6 +165,16 @@ impl Operator {
         old.is_deleted.set(false);
         self.site.count(Kind::ReplaceSameNumber);
         self.admit(cluster, old, all).await;
+    }
+
+    async fn migrate(&self, cluster: &Cluster, old: &Rc<Server>) {
+        self.site.world.until(|| !self.is_frozen.get()).await;
+        let is_whole = cluster.members.borrow().iter().all(|it| it.impostors.get() == 0);
+        if is_whole && self.site.has_addresses() {
+            self.add(cluster, None).await;
+            self.remove(cluster, old).await;
+            self.dismiss(old);
+        }
     }
 
     async fn remove(&self, cluster: &Cluster, node: &Rc<Server>) {

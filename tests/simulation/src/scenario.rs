@@ -117,6 +117,8 @@ async fn launch(site: &Site, cluster: &Rc<Cluster>) -> Result<(), Violation> {
     if cluster.trusted().len() == cluster.nodes().len() {
         // Until then, a founder that loses its disk or its place is no member to replace.
         check_status(site, &cluster.nodes()).await?;
+        // A known limit: until the log names them, first members count by their numbers.
+        site.world.sleep(Duration::from_millis(300)).await;
     }
     Ok(())
 }
@@ -145,6 +147,10 @@ async fn endure_faults(
         while site.world.now() < until {
             nemesis.rage(cluster, site.time(1000..=16_000)).await;
             operator.is_frozen.set(true);
+            if site.one_in(5) {
+                nemesis.leave_minority_alone(cluster);
+                site.wait(2000..=8000).await;
+            }
             if site.one_in(3) {
                 check_honesty(site, cluster, nemesis).await?;
             }

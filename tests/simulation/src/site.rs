@@ -104,8 +104,9 @@ impl Site {
         let is_free = |ip: &IpAddr| {
             self.servers.borrow().iter().all(|it| it.is_retired.get() || it.home.get() != *ip)
         };
-        let retired: Vec<_> =
-            self.retired().iter().map(|it| it.home.get()).filter(is_free).collect();
+        // A stranger may have borrowed one.
+        let retired = self.retired().into_iter().filter(|it| it.impostors.get() == 0);
+        let retired: Vec<_> = retired.map(|it| it.home.get()).filter(is_free).collect();
         let must_reuse = self.addresses_used.get() >= ADDRESSES_MAX;
         self.pick(&retired).filter(|_| must_reuse || self.one_in(4)).unwrap_or_else(|| {
             self.addresses_used.set(self.addresses_used.get() + 1);
