@@ -33,6 +33,9 @@ pub struct Contacts {
     entries: BTreeMap<NodeId, Contact>,
     /// The addresses in the node's configuration.
     configured: BTreeMap<NodeId, String>,
+    /// For a node, an address that its entry has overruled. It may be right all the same: a machine
+    /// that had the number before can announce a newer one, or answer at the configured one.
+    alternatives: BTreeMap<NodeId, String>,
 }
 
 impl Contacts {
@@ -61,7 +64,7 @@ impl Contacts {
         let before = entries.get(&own).map_or(0, |entry| entry.version);
         let version = now_ms.map_or(before, |now| now.max(before.saturating_add(1)));
         entries.insert(own, Contact { version, ..contact });
-        Self { own, entries, configured }
+        Self { own, entries, configured, alternatives: BTreeMap::new() }
     }
 
     /// All known nodes, members or not.
@@ -71,13 +74,18 @@ impl Contacts {
     }
 
     /// The address at which to call a node after this many failures in a row: alternately its last
-    /// known address and the configured one. After a move of the whole cluster, only the
-    /// configuration has the new addresses.
+    /// known address and another one, which is the configured one or one that a peer knows. After a
+    /// move of the whole cluster, only the configuration has the new addresses.
     #[must_use]
     pub fn address(&self, id: NodeId, failures: usize) -> Option<&str> {
         let told = self.entries.get(&id).map(|entry| &entry.address);
-        let configured = self.configured.get(&id).filter(|_| failures % 2 == 1);
-        configured.or(told).map(String::as_str)
+        let (configured, alternative) = (self.configured.get(&id), self.alternatives.get(&id));
+        let other = match failures % 4 {
+            1 => configured.or(alternative),
+            3 => alternative.or(configured),
+            _ => None,
+        };
+        other.or(told).map(String::as_str)
     }
 
     /// Notes that a node was found at `there` instead of `before`, its last known address, unless
@@ -85,7 +93,7 @@ impl Contacts {
     pub fn found(&mut self, id: NodeId, before: &str, there: &str) -> bool {
         let entry = self.entries.get_mut(&id).filter(|entry| entry.address == before);
         entry.filter(|_| before != there).is_some_and(|entry| {
-            there.clone_into(&mut entry.address);
+            self.alternatives.insert(id, core::mem::replace(&mut entry.address, there.to_owned()));
             true
         })
     }
@@ -108,6 +116,12 @@ impl Contacts {
         let mut is_new = false;
         for (id, Contact { address, note, version, directory: _ }) in told {
             let known = self.entries.get(&id);
+            // Version 0 is another node's configuration, which may be meant only for that node.
+            let is_tie = |known: &Contact| known.version == version && known.address != address;
+            if version > 0 && known.is_some_and(is_tie) {
+                self.alternatives.insert(id, address);
+                continue;
+            }
             if known.is_some_and(|known| known.version >= version)
                 || (known.is_none() && self.entries.len() >= Self::MAX)
             {
@@ -124,6 +138,13 @@ impl Contacts {
             }
         }
         is_new
+    }
+
+    /// Notes the address that an admitted node has announced for itself, whatever its version.
+    pub fn hear_address(&mut self, id: NodeId, address: &str) {
+        if self.entries.get(&id).is_some_and(|known| known.address != address) {
+            self.alternatives.insert(id, address.to_owned());
+        }
     }
 
     /// Takes over the note of a node that announces no address, from that node itself.

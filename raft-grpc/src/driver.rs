@@ -174,7 +174,7 @@ impl Driver {
             applied,
             frames,
             gone,
-            peers_applied,
+            peer_progress,
             proposals,
             reads,
             news,
@@ -208,7 +208,7 @@ impl Driver {
             self.answer_who_awaits_snapshot(newest, "there is nothing to keep yet");
         }
         self.copy_for_peers(now);
-        for (peer, progress) in peers_applied.drain(..) {
+        for (peer, progress) in peer_progress.drain(..) {
             self.node.note_applied(peer, progress.applied);
             self.watchdog.note_applied(peer, progress.applied);
             self.state.full_disk.note_peer(peer, progress.is_full);

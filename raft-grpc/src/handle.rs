@@ -378,7 +378,23 @@ impl<S: StateMachine> RaftHandle<S> {
     /// # Errors
     /// See [`OrderError`].
     pub async fn remove_member(&self, id: NodeId, timeout: Duration) -> Result<(), OrderError> {
-        self.change(Edit::Remove(id), timeout).await
+        self.change(Edit::Remove(id, None), timeout).await
+    }
+
+    /// Removes a member, unless the members have changed after this index of the log. So a request
+    /// that timed out and arrives late does not remove a replacement with the same id. A leader of
+    /// an earlier release ignores the index.
+    ///
+    /// # Errors
+    /// [`ChangeRefusal::Stale`](crate::ChangeRefusal::Stale) if they have changed; see
+    /// [`OrderError`].
+    pub async fn remove_member_as_of(
+        &self,
+        id: NodeId,
+        index: LogIndex,
+        timeout: Duration,
+    ) -> Result<(), OrderError> {
+        self.change(Edit::Remove(id, Some(index)), timeout).await
     }
 
     /// Makes exactly these members the voters, in one change: for instance to replace all machines

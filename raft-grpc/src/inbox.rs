@@ -35,7 +35,7 @@ const GONE_MAX: usize = 16;
 
 /// Applied indexes of peers, one for each frame. Excess ones are dropped: the next frame repeats
 /// the index.
-const PEERS_APPLIED_MAX: usize = 64;
+const PEER_PROGRESS_MAX: usize = 64;
 
 /// What each node sends with its messages, so that a leader can choose a successor.
 #[derive(Clone, Copy, Debug)]
@@ -85,7 +85,7 @@ pub(crate) struct Senders {
     pub(crate) completions: mpsc::Sender<Completion>,
     pub(crate) frames: mpsc::Sender<Frame>,
     pub(crate) gone: mpsc::Sender<NodeId>,
-    pub(crate) peers_applied: mpsc::Sender<(NodeId, Progress)>,
+    pub(crate) peer_progress: mpsc::Sender<(NodeId, Progress)>,
     pub(crate) proposals: Sender<Proposal>,
     pub(crate) reads: mpsc::Sender<Read>,
     pub(crate) news: NewsSender,
@@ -98,7 +98,7 @@ pub(crate) struct Inbox {
     applied: watch::Receiver<LogIndex>,
     frames: mpsc::Receiver<Frame>,
     gone: mpsc::Receiver<NodeId>,
-    peers_applied: mpsc::Receiver<(NodeId, Progress)>,
+    peer_progress: mpsc::Receiver<(NodeId, Progress)>,
     proposals: Receiver<Proposal>,
     reads: mpsc::Receiver<Read>,
     news: mpsc::Receiver<News>,
@@ -149,7 +149,7 @@ pub(crate) struct Turn {
     pub(crate) applied: Option<LogIndex>,
     pub(crate) frames: Vec<Frame>,
     pub(crate) gone: Vec<NodeId>,
-    pub(crate) peers_applied: Vec<(NodeId, Progress)>,
+    pub(crate) peer_progress: Vec<(NodeId, Progress)>,
     pub(crate) proposals: Vec<Proposal>,
     pub(crate) reads: Vec<Read>,
     pub(crate) news: Vec<News>,
@@ -164,7 +164,7 @@ pub(crate) fn inbox(
     let (completions_in, completions) = mpsc::channel(COMPLETIONS_MAX);
     let (frames_in, frames) = mpsc::channel(FRAMES_MAX);
     let (gone_in, gone) = mpsc::channel(GONE_MAX);
-    let (peers_applied_in, peers_applied) = mpsc::channel(PEERS_APPLIED_MAX);
+    let (peer_progress_in, peer_progress) = mpsc::channel(PEER_PROGRESS_MAX);
     let (proposals_in, proposals) = queue(PROPOSALS_MAX, PROPOSALS_BYTES_MAX);
     let (reads_in, reads) = mpsc::channel(READS_MAX);
     let (news_in, news) = news();
@@ -174,7 +174,7 @@ pub(crate) fn inbox(
         applied,
         frames,
         gone,
-        peers_applied,
+        peer_progress,
         proposals,
         reads,
         news,
@@ -190,7 +190,7 @@ pub(crate) fn inbox(
         completions: completions_in,
         frames: frames_in,
         gone: gone_in,
-        peers_applied: peers_applied_in,
+        peer_progress: peer_progress_in,
         proposals: proposals_in,
         reads: reads_in,
         news: news_in,
@@ -268,7 +268,7 @@ impl Inbox {
         }
         fill(&mut turn.news, usize::MAX, || self.news.try_recv().ok());
         // These do not wake the driver, because a frame follows.
-        fill(&mut turn.peers_applied, PEERS_APPLIED_MAX, || self.peers_applied.try_recv().ok());
+        fill(&mut turn.peer_progress, PEER_PROGRESS_MAX, || self.peer_progress.try_recv().ok());
         if gate.frames {
             fill(&mut turn.frames, FRAMES_MAX, || self.frames.try_recv().ok());
         }

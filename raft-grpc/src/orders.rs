@@ -9,8 +9,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use raft_core::{
-    ChangeOutcome, Event, Fate, LogPosition, Membership, NodeId, PeerPace, PeerStatus, SnapshotId,
-    Status, TransferRefusal,
+    ChangeOutcome, Event, Fate, LogIndex, LogPosition, Membership, NodeId, PeerPace, PeerStatus,
+    SnapshotId, Status, TransferRefusal,
 };
 use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::time::{Instant, timeout_at};
@@ -49,13 +49,27 @@ pub(crate) enum LeaderOrder {
     Transfer(Option<NodeId>),
 }
 
+impl LeaderOrder {
+    /// The condition of a removal.
+    pub(crate) fn as_of(&self) -> Option<LogIndex> {
+        if let Self::Change(Edit::Remove(_, index)) = self { *index } else { None }
+    }
+
+    pub(crate) fn with_as_of(self, index: Option<LogIndex>) -> Self {
+        match self {
+            Self::Change(Edit::Remove(id, _)) => Self::Change(Edit::Remove(id, index)),
+            other => other,
+        }
+    }
+}
+
 /// For log lines: omits the address and the note, which come from other nodes.
 impl fmt::Display for LeaderOrder {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Change(Edit::AddLearner { id, .. }) => write!(f, "add {id}"),
             Self::Change(Edit::Promote(id)) => write!(f, "promote {id}"),
-            Self::Change(Edit::Remove(id)) => write!(f, "remove {id}"),
+            Self::Change(Edit::Remove(id, _)) => write!(f, "remove {id}"),
             Self::Change(Edit::SetVoters(ids)) => {
                 f.write_str("let only these vote:")?;
                 ids.iter().try_for_each(|id| write!(f, " {id}"))
@@ -82,8 +96,8 @@ pub(crate) enum Edit {
     AddLearner { id: NodeId, address: String, note: String },
     /// Makes a learner a voter.
     Promote(NodeId),
-    /// Removes a member.
-    Remove(NodeId),
+    /// Removes a member; with an index, only if the members have not changed after it.
+    Remove(NodeId, Option<LogIndex>),
     /// Makes exactly these members the voters, and removes the other voters.
     SetVoters(Vec<NodeId>),
 }
@@ -94,7 +108,7 @@ impl Edit {
         let wanted = match self {
             Self::Promote(id) => std::slice::from_ref(id),
             Self::SetVoters(ids) => ids,
-            Self::AddLearner { .. } | Self::Remove(_) => &[],
+            Self::AddLearner { .. } | Self::Remove(..) => &[],
         };
         wanted.iter().copied().filter(|id| now.target().learners().contains(id))
     }
@@ -145,8 +159,8 @@ pub(crate) fn target(now: &Membership, edit: &Edit) -> Result<Option<Membership>
             learners.retain(|&learner| learner != id);
             voters.push(id);
         }
-        Edit::Remove(id) if !now.contains(id) => return Ok(None),
-        Edit::Remove(id) => {
+        Edit::Remove(id, _) if !now.contains(id) => return Ok(None),
+        Edit::Remove(id, _) => {
             learners.retain(|&learner| learner != id);
             voters.retain(|&voter| voter != id);
             if voters.is_empty() {

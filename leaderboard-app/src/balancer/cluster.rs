@@ -57,18 +57,14 @@ pub(super) struct Choice {
 
 /// The cluster that the claims of all nodes elect, if any.
 ///
-/// Only a majority of all nodes replaces the `confirmed` cluster, and only when no node answers for
-/// that any more: so the balancer follows a cluster that was restored at the same addresses. The
-/// first choice needs only more claims than any other id has, once all nodes have been asked: the
-/// last node of a cluster still serves stale reads.
-pub(super) fn elect(claims: &[Claim], confirmed: Option<&HeaderValue>) -> Option<Choice> {
+/// Only a majority of all nodes replaces a confirmed choice: so the balancer follows a cluster that
+/// was restored at the same addresses. The first choice needs only more claims than any other id
+/// has, once all nodes have been asked: the last node of a cluster still serves stale reads.
+pub(super) fn elect(claims: &[Claim], is_first: bool) -> Option<Choice> {
     let ids = || claims.iter().filter_map(Claim::id);
     let votes = |id: &HeaderValue| ids().filter(|other| *other == id).count();
     let best = ids().max_by_key(|id| votes(id))?;
-    if confirmed.is_some_and(|id| votes(id) > 0) {
-        return None;
-    }
-    let (has_majority, is_first) = (2 * votes(best) > claims.len(), confirmed.is_none());
+    let has_majority = 2 * votes(best) > claims.len();
     let is_ahead = ids().all(|other| other == best || votes(other) < votes(best));
     (has_majority || is_first && is_ahead && !claims.contains(&Claim::Pending))
         .then(|| Choice { id: best.clone(), is_confirmed: 2 * votes(best) >= claims.len() })
@@ -93,8 +89,7 @@ mod tests {
         };
         let claims: Vec<_> = nodes.bytes().map(claim).collect();
         let shown = |it: Choice| text(&it.id) + if it.is_confirmed { "" } else { "?" };
-        let confirmed = (!is_first).then_some(HeaderValue::from_static("a"));
-        elect(&claims, confirmed.as_ref()).map(shown).unwrap_or_default()
+        elect(&claims, is_first).map(shown).unwrap_or_default()
     }
 
     #[test]
@@ -109,8 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn later_choice_needs_a_majority_and_the_end_of_the_former_cluster() {
-        assert_eq!(elected("bba", false), "");
+    fn later_choice_needs_a_majority_of_all_nodes() {
         for (nodes, id) in [("b--", ""), ("b-", ""), ("bb---", ""), ("bb-", "b"), ("b", "b")] {
             assert_eq!(elected(nodes, false), id, "{nodes}");
         }

@@ -77,7 +77,7 @@ impl Failover {
         limit: Duration,
     ) {
         loop {
-            let answer = health::ask(node, client, limit).await;
+            let answer = health::ask(node, client, limit, true).await;
             let leader = answer.ok().map(|answer| {
                 node.hear_id(answer.headers());
                 number(answer.headers(), &RAFT_LEADER).unwrap_or(0)

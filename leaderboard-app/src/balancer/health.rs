@@ -100,11 +100,11 @@ pub(super) async fn ask(
     node: &Node,
     client: &NodeClient,
     limit: Duration,
+    keeps_connection: bool,
 ) -> Result<Response<Incoming>, String> {
     let host = node.address().authority().host();
     client.resolver().prefetch(host).await.map_err(|error| error.to_string())?;
-    // An open connection would stay with a stranger after the name has returned to the member.
-    let probe = client.probe(node.address(), PROBE_TARGET, !node.is_down());
+    let probe = client.probe(node.address(), PROBE_TARGET, keeps_connection);
     let error = match timeout(limit, probe).await {
         Ok(Ok(answer)) => return Ok(answer),
         Ok(Err(error)) => describe(&error),
@@ -117,7 +117,10 @@ pub(super) async fn ask(
 }
 
 async fn probe_once(node: &Node, nodes: &Nodes, client: &NodeClient, limit: Duration) -> Probed {
-    let answer = ask(node, client, limit).await;
+    // An open connection would stay with a stranger after the name has returned to the member.
+    let served = nodes.cluster();
+    let is_own = node.claim().id() == served.as_ref();
+    let answer = ask(node, client, limit, is_own).await;
     let claim = answer.as_ref().map_or(Claim::Nothing, |answer| Claim::of(answer.headers()));
     nodes.hear_claim(node, claim);
     match answer {

@@ -121,8 +121,8 @@ impl Nodes {
     fn elect(&self, claim_of: impl Fn(&Node) -> Claim) {
         let mut served = self.cluster.write().unwrap_or_else(PoisonError::into_inner);
         let claims: Vec<_> = self.all().iter().map(|node| claim_of(node)).collect();
-        let confirmed = served.as_ref().filter(|it| it.is_confirmed).map(|it| &it.id);
-        let Some(choice) = cluster::elect(&claims, confirmed) else { return };
+        let is_first = served.as_ref().is_none_or(|choice| !choice.is_confirmed);
+        let Some(choice) = cluster::elect(&claims, is_first) else { return };
         let before = served.replace(choice.clone());
         drop(served);
         if let Some(before) = before.filter(|it| it.is_confirmed && it.id != choice.id) {

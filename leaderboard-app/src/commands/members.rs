@@ -26,6 +26,9 @@ const LOOK_TIMEOUT: Duration = Duration::from_secs(1);
 /// The pause between two requests that are refused immediately.
 const PAUSE: Duration = Duration::from_millis(500);
 
+/// How often a removal is tried while other changes come between.
+const REMOVAL_TRIES: u32 = 3;
+
 pub(super) async fn list(client: &Client, output: Output) -> Result<(), Failure> {
     let (mut view, mut said) = client.describe_by_leader().await?;
     // Only a member itself knows that its state machine hangs.
@@ -252,15 +255,32 @@ pub(super) async fn promote(client: &Client, id: u64) -> Result<(), Failure> {
 }
 
 pub(super) async fn remove(client: &Client, id: u64) -> Result<(), Failure> {
-    let (view, _) = client.describe_by_leader().await?;
+    let (mut view, _) = client.describe_by_leader().await?;
     let advice = match view.member(id) {
         Some(member) => Some(after_removal(client, member).await),
         None => None,
     };
     // Sends the request even if the node seems not to be a member: this view may be out of date.
     let path = format!("/v1/cluster/members/{id}");
-    let removed = client.operate(&Method::DELETE, &path, None, client.timeout).await;
-    removed.map_err(|request_error| request_error.tell(client.guessing))?;
+    let code_is =
+        |error: &RequestError, code| matches!(error, RequestError::Refused(it) if it.code == code);
+    for tries_left in (0..REMOVAL_TRIES).rev() {
+        // A request that arrives after this command has ended must not remove a replacement.
+        let body = json!({ "as_of": view.last_index });
+        let mut removed = client.operate(&Method::DELETE, &path, Some(&body), client.timeout).await;
+        if removed.as_ref().is_err_and(|error| code_is(error, "unknown_parameter")) {
+            // The node runs an earlier release.
+            removed = client.operate(&Method::DELETE, &path, None, client.timeout).await;
+        }
+        match removed {
+            Ok(_) => break,
+            Err(error) if tries_left > 0 && code_is(&error, "change_in_progress") => {
+                tokio::time::sleep(PAUSE).await;
+                view = client.describe_by_leader().await?.0;
+            }
+            Err(error) => return Err(error.tell(client.guessing)),
+        }
+    }
     if let Some(advice) = advice {
         say(&format!("node {id} is no longer a member; {advice}"));
     } else {

@@ -9,8 +9,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use http::header::HOST;
-use http::{HeaderMap, StatusCode};
-use raft_grpc::{ChangeRefusal, NodeId, NotApplied, OrderError, TransferRefusal};
+use http::{HeaderMap, Method, StatusCode};
+use raft_grpc::{ChangeRefusal, LogIndex, NodeId, NotApplied, OrderError, TransferRefusal};
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -104,9 +104,14 @@ struct Removed {
 pub(crate) async fn remove_member(api: Arc<Api>, request: Request) -> Result<Response, Problem> {
     let member = path::member(&request)?;
     let id = id_in_path(&member).ok_or_else(no_such_path)?;
-    let (_, deadline) = read(api.request_timeout, request, &[]).await?;
+    let (mut params, deadline) = read(api.request_timeout, request, &["as_of"]).await?;
+    let as_of = params.integer("as_of", 0..=i64::MAX)?.map(|index| LogIndex(index.unsigned_abs()));
     refuse_if_stopping(&api)?;
-    api.raft.remove_member(id, deadline.left()).await.map_err(|error| problem_of(&error))?;
+    let removed = match as_of {
+        Some(index) => api.raft.remove_member_as_of(id, index, deadline.left()).await,
+        None => api.raft.remove_member(id, deadline.left()).await,
+    };
+    removed.map_err(|error| problem_of(&error))?;
     Ok(json(&Removed { id: id.get(), removed: true }))
 }
 
@@ -172,7 +177,8 @@ pub(super) async fn read(
     let body = request::read_body(&head.headers, body, deadline).await?;
     let mut params = Params::new(allowed);
     match media {
-        Media::Json if allowed.is_empty() && body.is_empty() => {}
+        Media::Json if body.is_empty() && (allowed.is_empty() || head.method == Method::DELETE) => {
+        }
         Media::Json => params.add_json(&body)?,
         Media::Undeclared | Media::Form if body.is_empty() => {}
         Media::Undeclared | Media::Form => {
@@ -296,14 +302,26 @@ pub(super) fn describe(document: &mut Document) {
         .refuses(&[Code::UnknownPath, Code::UnknownMember, Code::LostDirectory])
         .answers(StatusCode::OK, "The node is a voter", &Added { id: 4, kind: "voter" })
         .end();
+    describe_removal(document, refusals);
+    describe_others(document, &id);
+}
+
+fn describe_removal(document: &mut Document, refusals: &[Code]) {
+    let about = "Refuse if the members have changed after this `last_index` of `/v1/cluster`. \
+        Then a request that arrives late cannot remove a replacement with the same number.";
+    let removal = json!({
+        "type": "object",
+        "properties": { "as_of": { "type": "integer", "minimum": 0, "maximum": i64::MAX, "description": about } },
+        "additionalProperties": false,
+    });
     document
         .operation(&routes::REMOVE_MEMBER, "removeMember", "Remove a node")
+        .takes(false, &removal, &json!({ "seen": { "value": { "as_of": 412 } } }))
         .operates()
         .refuses(refusals)
         .refuses(&[Code::UnknownPath, Code::LastVoter])
         .answers(StatusCode::OK, "The node is not a member", &Removed { id: 4, removed: true })
         .end();
-    describe_others(document, &id);
 }
 
 fn describe_others(document: &mut Document, id: &Value) {

@@ -12,7 +12,7 @@ use leaderboard_app::protection::Access;
 use raft_grpc::{NodeConfig, NodeId};
 use serde_json::json;
 
-use crate::fake::{own_address, within};
+use crate::fake::{own_address, until, within};
 use crate::front::{Front, Reply};
 
 const KEY: (&str, &str) = ("authorization", "Bearer play");
@@ -37,6 +37,7 @@ async fn who_joins_is_used_and_who_leaves_is_not() {
     std::fs::write(directory.path().join("keys"), format!("o admin sha256:{hash}")).unwrap();
     let free = [(); 2].map(|()| TcpListener::bind(own_address()).unwrap().local_addr().unwrap());
     let first = start(1, free[0], free[0], directory.path()).await;
+    until("an id", || first.raft().status().cluster_id.is_some()).await;
     let config = BalancerConfig {
         probe_interval: Duration::from_millis(50),
         nodes_key: Some(HeaderValue::from_static(KEY.1)),

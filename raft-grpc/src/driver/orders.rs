@@ -92,6 +92,12 @@ impl Driver {
         {
             return Err(OrderError::Leaving(id));
         }
+        if let Edit::Remove(id, Some(as_of)) = *edit
+            && status.membership.target().contains(id)
+            && status.membership_index > as_of
+        {
+            return Err(ChangeRefusal::Stale { actual: status.membership_index }.into());
+        }
         let (mut promotes, mut lacks_directory) = (false, false);
         for id in edit.promoted(&status.membership) {
             promotes = true;

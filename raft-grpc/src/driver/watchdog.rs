@@ -167,7 +167,7 @@ impl Driver {
         self.watchdog.due = now.after(CHECK_INTERVAL);
         let status = self.node.status();
         let ahead = self.watchdog.check_apply(now, &status);
-        let stall = self.watchdog.check_commit(now, &status, |id| self.links.is_stalled(id));
+        let stall = self.watchdog.check_commit(now, &status, |id| self.links.was_stalled(id));
         let node = status.id;
         let is_unnamed = self.node.cluster_id().is_none();
         let older = is_unnamed.then(|| self.older_member(&status.membership)).flatten();

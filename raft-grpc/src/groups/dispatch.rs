@@ -35,7 +35,7 @@ pub(crate) struct Groups {
 pub(crate) struct GroupEndpoint {
     pub(crate) frames: mpsc::Sender<Frame>,
     pub(crate) gone: mpsc::Sender<NodeId>,
-    pub(crate) peers_applied: mpsc::Sender<(NodeId, Progress)>,
+    pub(crate) peer_progress: mpsc::Sender<(NodeId, Progress)>,
     /// The applied index of this node's state machine: at the start, and since then.
     pub(crate) base: LogIndex,
     pub(crate) applied: watch::Receiver<LogIndex>,
@@ -87,7 +87,7 @@ impl Groups {
     /// Notifies a group of the progress of a peer.
     pub(crate) fn report_progress(&self, group: GroupId, peer: NodeId, progress: Progress) {
         if let Some(endpoint) = self.endpoint(group) {
-            let _ = endpoint.peers_applied.try_send((peer, progress)); // Sent again soon.
+            let _ = endpoint.peer_progress.try_send((peer, progress)); // Sent again soon.
         }
     }
 
@@ -129,12 +129,12 @@ impl GroupEndpoint {
         applied: watch::Receiver<LogIndex>,
         is_full: Arc<AtomicBool>,
     ) -> Self {
-        let Senders { frames, gone, peers_applied, proposals, .. } = senders;
+        let Senders { frames, gone, peer_progress, proposals, .. } = senders;
         let is_behind = AtomicBool::new(false);
         Self {
             frames,
             gone,
-            peers_applied,
+            peer_progress,
             base,
             applied,
             is_full,
@@ -214,7 +214,7 @@ mod tests {
         let endpoint = GroupEndpoint {
             frames,
             gone: mpsc::channel(1).0,
-            peers_applied: mpsc::channel(1).0,
+            peer_progress: mpsc::channel(1).0,
             base: LogIndex(0),
             applied: watch::channel(LogIndex(0)).1,
             is_full: Arc::default(),

@@ -100,7 +100,11 @@ impl AddressBook {
         if let Some(own) = own.filter(|own| is_note(&own.note)) {
             self.change(|contacts| contacts.hear_note(from, &own.note));
         }
+        let announced = told.iter().find(|it| it.node == from.get() && it.version > 0).cloned();
         self.merge(told);
+        if let Some(own) = announced.filter(|own| is_sound(&own.address, &own.note)) {
+            self.contacts().hear_address(from, &own.address);
+        }
     }
 
     /// Merges the addresses that another node sent. Invalid ones are skipped, because they are no
@@ -297,6 +301,34 @@ mod tests {
         assert_eq!(book.address(id(2), 0).unwrap(), "configured:2");
         book.found(id(2), "operator:2", "elsewhere:2");
         assert_eq!(book.address(id(2), 0).unwrap(), "configured:2", "somebody knows better");
+    }
+
+    /// The machine that had the number before answered at the configured address.
+    #[test]
+    fn address_that_was_overruled_is_tried_again() {
+        let dirs = [tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap()];
+        let (one, three) = (open(dirs[0].path(), 1, 1000), open(dirs[1].path(), 3, 1000));
+        let tries_it = |book: &AddressBook| {
+            (0..4).any(|failures| book.address(id(2), failures).unwrap() == "operator:2")
+        };
+        three.set(id(2), "operator:2", "");
+        one.merge(three.to_wire());
+        one.found(id(2), "operator:2", "configured:2");
+        assert!(tries_it(&one));
+        drop(one);
+        let restarted = open(dirs[0].path(), 1, 2000);
+        restarted.merge(three.to_wire());
+        assert!(tries_it(&restarted));
+    }
+
+    #[test]
+    fn address_of_a_caller_is_tried_although_a_former_machine_announced_a_newer_one() {
+        let dirs = [tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap()];
+        let (one, two) = (open(dirs[0].path(), 1, 1000), open(dirs[1].path(), 2, 1000));
+        let address = "former:2".into();
+        one.merge(vec![wire::Member { node: 2, address, version: 2000, note: String::new() }]);
+        one.merge_greeting(id(2), two.to_wire());
+        assert!((0..4).any(|failures| one.address(id(2), failures).unwrap() == "own:2"));
     }
 
     #[test]

@@ -6,7 +6,8 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
 use raft_core::{
-    Admission, DirectoryId, Greeting, GroupId, GroupMembers, NodeId, NotAdmitted, Origin,
+    Admission, DirectoryId, Greeting, GroupId, GroupMembers, Membership, NodeId, NotAdmitted,
+    Origin,
 };
 use raft_env::net::Network;
 use raft_env::random;
@@ -214,9 +215,10 @@ impl Identity {
         if hello.life == 0 && self.admission().has_joined() && !self.admission().is_named() {
             return Err(Refusal::Older(id));
         }
-        let (visit, replaces) = Visitors::enter(&self.visitors, peer)?;
+        let (visit, is_first) = Visitors::enter(&self.visitors, peer)?;
         self.learn_from(&visit.peer, hello.members.clone());
-        if replaces {
+        if is_first {
+            // Streams in either direction may lead to its predecessor.
             self.changes.send_replace(());
         }
         Ok(visit)
@@ -284,7 +286,9 @@ impl Identity {
             }
             // Only a handshake records the directory of a node that has become a member since.
             let id = peer.process.id;
-            if self.admission().is_newcomer(id) && self.last_met(id).is_none() {
+            let lacks = |it: &Membership| it.contains(id) && it.directory(id).is_none();
+            let is_unnamed = self.admission().groups().any(|(_, members)| lacks(members));
+            if is_unnamed && self.book.get(id).is_some_and(|it| it.directory.is_none()) {
                 return Refusal::NeverMet(id);
             }
         }

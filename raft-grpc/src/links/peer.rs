@@ -244,8 +244,10 @@ impl Links {
     /// node does not know yet. `clock_ms` is the peer's clock.
     pub(crate) fn heard(&self, peer: NodeId, clock_ms: u64) {
         self.time.hear(peer, clock_ms);
-        if let Some(link) = self.links().get(&peer) {
-            link.state.heard.store(true, Ordering::Relaxed);
+        let keep = |link: &Link| link.state.heard.store(true, Ordering::Relaxed);
+        let has_link = self.links().get(&peer).map(keep).is_some();
+        if !has_link {
+            self.wake(peer); // It was silent for a while, and needs answers now.
         }
     }
 
@@ -269,7 +271,7 @@ impl Links {
     }
 
     /// Whether large data does not get through to this peer: see [`PeerLink::stalled`].
-    pub(crate) fn is_stalled(&self, peer: NodeId) -> bool {
+    pub(crate) fn was_stalled(&self, peer: NodeId) -> bool {
         self.links().get(&peer).is_some_and(|link| link.state.was_stalled())
     }
 

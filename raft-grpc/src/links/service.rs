@@ -146,9 +146,10 @@ impl Raft for Service {
         request: Request<wire::OrderRequest>,
     ) -> Result<Response<wire::OrderReply>, Status> {
         let remote = Remote::of(&request);
-        let wire::OrderRequest { hello, timeout_ms, order, group } = request.into_inner();
+        let wire::OrderRequest { hello, timeout_ms, order, group, as_of } = request.into_inner();
         let visit = self.admit(remote.as_ref(), hello)?;
         let wanted = order_from_wire(order)
+            .map(|wanted| wanted.with_as_of(as_of.map(LogIndex)))
             .map_err(|why| Status::invalid_argument(format!("malformed order: {why}")))?;
         tracing::info!(target: "raft_grpc::service", node = %self.identity.id, "{} forwards an \
             operation: {wanted}", visit.peer.process.id);

@@ -170,7 +170,6 @@ impl OrderError {
                 ChangeRefusal::InFlight { .. }
                     | ChangeRefusal::NoCommitInTermYet
                     | ChangeRefusal::WouldLoseQuorum { .. }
-                    | ChangeRefusal::Stale { .. }
                     | ChangeRefusal::Transferring { .. }
             ) | Self::Superseded
                 | Self::Leaving(_)

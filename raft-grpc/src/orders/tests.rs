@@ -28,9 +28,9 @@ fn steps_lead_where_they_say_and_twice_is_once() {
     assert_eq!(after(Edit::Promote(id(4))), Ok(Some(members(&[1, 2, 3, 4], &[]))));
     assert_eq!(after(Edit::Promote(id(1))), Ok(None));
     assert_eq!(after(Edit::Promote(id(5))), Err(OrderError::NotAMember(id(5))));
-    assert_eq!(after(Edit::Remove(id(2))), Ok(Some(members(&[1, 3], &[4]))));
-    assert_eq!(after(Edit::Remove(id(4))), Ok(Some(members(&[1, 2, 3], &[]))));
-    assert_eq!(after(Edit::Remove(id(5))), Ok(None));
+    assert_eq!(after(Edit::Remove(id(2), None)), Ok(Some(members(&[1, 3], &[4]))));
+    assert_eq!(after(Edit::Remove(id(4), None)), Ok(Some(members(&[1, 2, 3], &[]))));
+    assert_eq!(after(Edit::Remove(id(5), None)), Ok(None));
     let only = |ids: &[u64]| Edit::SetVoters(ids.iter().map(|&number| id(number)).collect());
     assert_eq!(after(only(&[4, 2, 4])), Ok(Some(members(&[2, 4], &[]))));
     assert_eq!(after(only(&[1])), Ok(Some(members(&[1], &[4]))));
@@ -38,7 +38,7 @@ fn steps_lead_where_they_say_and_twice_is_once() {
     assert_eq!(after(only(&[1, 5])), Err(OrderError::NotAMember(id(5))));
     assert_eq!(after(only(&[])), Err(OrderError::LastVoter(id(1))));
     let alone = members(&[1], &[2]);
-    assert_eq!(target(&alone, &Edit::Remove(id(1))), Err(OrderError::LastVoter(id(1))));
+    assert_eq!(target(&alone, &Edit::Remove(id(1), None)), Err(OrderError::LastVoter(id(1))));
 }
 
 #[test]
@@ -79,8 +79,8 @@ async fn who_waits_when_the_node_ends_is_told_what_is_certain() {
     };
     let position = LogPosition::new(raft_core::Term(1), LogIndex(9));
     let (mut changes, mut transfer) = (PendingChanges::default(), PendingTransfer::default());
-    let begun =
-        [LeaderOrder::Change(Edit::Remove(id(2))), LeaderOrder::Transfer(None)].map(carry_out);
+    let begun = [LeaderOrder::Change(Edit::Remove(id(2), None)), LeaderOrder::Transfer(None)]
+        .map(carry_out);
     for _ in &begun {
         match inbox.recv().await.unwrap() {
             Order::Change(_, answer) => changes.register(position, answer),
@@ -88,7 +88,7 @@ async fn who_waits_when_the_node_ends_is_told_what_is_certain() {
             Order::Snapshot(_) | Order::Forget(_) => panic!("nobody asked for it"),
         }
     }
-    let waiting = carry_out(LeaderOrder::Change(Edit::Remove(id(3))));
+    let waiting = carry_out(LeaderOrder::Change(Edit::Remove(id(3), None)));
     while inbox.is_empty() {
         tokio::task::yield_now().await;
     }

@@ -107,6 +107,7 @@ async fn ask(
         hello: Some(identity.hello(leader)),
         timeout_ms: u64::try_from(left.as_millis()).unwrap_or(u64::MAX),
         order: Some(order_to_wire(wanted)),
+        as_of: wanted.as_of().map(|index| index.0),
         group: group.0,
     };
     match timeout_at(deadline, client.order(request)).await {

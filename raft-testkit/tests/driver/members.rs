@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use raft_grpc::{
-    Consistency, Joining, Lag, LogIndex, NodeConfig, NotApplied, OrderError, ReadError, RoleKind,
-    TransferRefusal,
+    ChangeRefusal, Consistency, Joining, Lag, LogIndex, NodeConfig, NotApplied, OrderError,
+    ReadError, RoleKind, TransferRefusal,
 };
 use raft_testkit::Link;
 
@@ -314,5 +314,24 @@ fn learner_that_connected_before_the_next_leader_knew_it_is_promoted_with_its_di
         cluster.node(leader).transfer_leadership(id(next)).expect("it hands over");
         cluster.node(next).promote(id(4)).expect("it is promoted");
         assert!(cluster.node(next).status().raft.membership.directory(id(4)).is_some());
+    });
+}
+
+#[test]
+fn removal_that_arrives_after_the_replacement_is_refused() {
+    simulate(|| {
+        let cluster = three_and_a_learner();
+        cluster.leading().promote(id(4)).expect("it is promoted");
+        let remove_as_of = |index| {
+            let forwarder = cluster.node(cluster.follower());
+            forwarder
+                .call(async move |node, time| node.remove_member_as_of(id(4), index, time).await)
+        };
+        let actual = cluster.leading().status().raft.membership_index;
+        let late = remove_as_of(LogIndex(actual.0 - 1));
+        assert_eq!(late, Err(ChangeRefusal::Stale { actual }.into()));
+        assert_eq!(remove_as_of(actual), Ok(()));
+        assert_eq!(remove_as_of(actual), Ok(()), "a repetition changes nothing");
+        assert_eq!(voters(&cluster), [1, 2, 3]);
     });
 }

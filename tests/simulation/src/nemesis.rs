@@ -29,12 +29,21 @@ pub(crate) struct Nemesis {
     faults: Vec<Fault>,
     /// Faults are few and long, so that a member misses whole procedures.
     is_lasting: bool,
+    /// Until then, a balancer may still take the last address that has passed for a stranger's.
+    passes_from: Duration,
 }
 
 impl Nemesis {
     pub(crate) fn new(site: &Rc<Site>, strangers: Servers) -> Self {
         let (kinds, is_lasting) = (site.swarm(Kind::FAULTS), site.one_in(3));
-        Self { site: Rc::clone(site), kinds, strangers, faults: vec![], is_lasting }
+        Self {
+            site: Rc::clone(site),
+            kinds,
+            strangers,
+            faults: vec![],
+            is_lasting,
+            passes_from: Duration::ZERO,
+        }
     }
 
     /// Begins and ends faults for this long. Those that have not ended then stay.
@@ -122,6 +131,9 @@ impl Nemesis {
         for Fault { kind, victim, undo, .. } in ended {
             tracing::info!("fault ends: {kind:?} {victim:?}");
             undo();
+            if matches!(kind, Kind::NamePasses | Kind::AddressPasses) {
+                self.passes_from = self.site.world.now() + Duration::from_secs(10);
+            }
         }
         self.set_links();
     }
@@ -299,6 +311,7 @@ impl Nemesis {
         // A balancer cannot know its cluster if strangers have half of its addresses.
         let nodes = cluster.members.borrow().clone();
         let may_pass = nodes.len() >= 3
+            && site.world.now() >= self.passes_from
             && nodes.contains(victim)
             && cluster.next_members.borrow().is_none()
             && cluster.trusted().len() == nodes.len();

@@ -20,6 +20,9 @@ pub(crate) const LIVENESS_BOUND: Duration = Duration::from_secs(45);
 /// For how long writes must have failed before `status` has to say so.
 const OUTAGE: Duration = Duration::from_secs(14);
 
+/// How long a node may take to notice that a peer is gone: its keepalive takes four seconds.
+const DETECTION_TIME: Duration = Duration::from_secs(5);
+
 /// The timeouts of successive probes: a leader that is slow but makes progress may stay.
 const PROBE_TIMEOUTS: [Duration; 3] =
     [Duration::from_secs(2), Duration::from_secs(4), Duration::from_secs(16)];
@@ -117,7 +120,7 @@ pub(crate) async fn check_honesty(
     };
     if let Some(gone) = cluster.nodes().into_iter().find(is_gone) {
         site.count(Kind::GoneVoterCheck);
-        site.world.sleep(Duration::from_secs(2)).await;
+        site.world.sleep(DETECTION_TIME).await;
         if site.command(&site.observer, &status).await.exit_code == 0 && is_gone(&gone) {
             return Err(format!("honesty: {gone} is gone, but `{status}` succeeds"));
         }

@@ -323,6 +323,7 @@ fn disk(view: &ClusterView) -> Option<String> {
 fn clocks(reference: &ClusterView) -> Vec<String> {
     let known = |link: &crate::commands::view::LinkView| Some((link.id, link.clock_ahead_seconds?));
     let mut clocks: Vec<(u64, i64)> = reference.links.iter().filter_map(known).collect();
+    clocks.retain(|(id, _)| reference.member(*id).is_some());
     clocks.push((reference.node, 0));
     clocks.sort_unstable_by_key(|(_, ahead)| *ahead);
     let (other, median) = clocks[(clocks.len() - 1) / 2];

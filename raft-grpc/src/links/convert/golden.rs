@@ -238,6 +238,7 @@ fn orders() -> Vec<(&'static str, Vec<u8>)> {
         version: 0,
     };
     let request_to = |group, order| wire::OrderRequest {
+        as_of: None,
         hello: None,
         timeout_ms: 5000,
         order: Some(order),

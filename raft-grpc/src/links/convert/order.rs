@@ -20,7 +20,7 @@ pub(crate) fn order_to_wire(wanted: &LeaderOrder) -> Order {
             Order::AddMember(AddMember { member: Some(member) })
         }
         LeaderOrder::Change(Edit::Promote(id)) => Order::Promote(id.get()),
-        LeaderOrder::Change(Edit::Remove(id)) => Order::RemoveMember(id.get()),
+        LeaderOrder::Change(Edit::Remove(id, _)) => Order::RemoveMember(id.get()),
         LeaderOrder::Change(Edit::SetVoters(ids)) => {
             Order::SetVoters(SetVoters { nodes: ids.iter().map(|id| id.get()).collect() })
         }
@@ -41,7 +41,7 @@ pub(crate) fn order_from_wire(order: Option<Order>) -> Result<LeaderOrder, Malfo
         }
         Order::Promote(id) => LeaderOrder::Change(Edit::Promote(node(id, "OrderRequest.promote")?)),
         Order::RemoveMember(id) => {
-            LeaderOrder::Change(Edit::Remove(node(id, "OrderRequest.remove_member")?))
+            LeaderOrder::Change(Edit::Remove(node(id, "OrderRequest.remove_member")?, None))
         }
         Order::SetVoters(SetVoters { nodes }) => {
             let ids = nodes.into_iter().map(|id| node(id, "SetVoters.nodes"));
@@ -214,7 +214,7 @@ mod tests {
         for wanted in [
             LeaderOrder::Change(Edit::AddLearner { id: id(4), address, note }),
             LeaderOrder::Change(Edit::Promote(id(4))),
-            LeaderOrder::Change(Edit::Remove(id(1))),
+            LeaderOrder::Change(Edit::Remove(id(1), None)),
             LeaderOrder::Change(Edit::SetVoters(vec![id(2), id(4)])),
             LeaderOrder::Transfer(None),
             LeaderOrder::Transfer(Some(id(2))),

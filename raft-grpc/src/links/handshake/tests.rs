@@ -193,6 +193,20 @@ fn successor_takes_the_number_from_a_connected_predecessor() {
     assert_eq!(two.until_refused(second.peer.clone()).now_or_never(), None);
 }
 
+/// The same, but node 2 has called the old machine, which has not called back.
+#[test]
+fn successor_that_calls_ends_the_stream_to_its_predecessor() {
+    let [one, two, old] = [1, 2, 3].map(|number| identity("c", number));
+    let new = other_directory(3);
+    for node in [&two, &old] {
+        commit(node, 2, &named(&[&one, &two, &old]));
+    }
+    commit(&new, 9, &named(&[&one, &two, &new]));
+    let called = two.check_welcome(Some(old.welcome()), id(3)).unwrap();
+    let _stream = visit(&two, &new).unwrap();
+    assert_eq!(two.until_refused(called).now_or_never(), Some(Refusal::SecondProcess(id(3))));
+}
+
 #[test]
 fn a_hostile_name_stays_one_short_line() {
     let refusal = Refusal::Cluster { theirs: "\n".repeat(100_000), ours: "c".into() };

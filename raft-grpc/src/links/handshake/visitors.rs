@@ -48,14 +48,13 @@ impl Process {
 }
 
 impl Visitors {
-    /// Registers a new stream, and returns whether its process has replaced another.
+    /// Registers a new stream, and returns whether it is the first of its process.
     pub(crate) fn enter(visitors: &Arc<Self>, peer: Peer) -> Result<(Visit, bool), Refusal> {
         let (mut connected, process) = (visitors.connected(), peer.process);
         let (known, streams) = connected.entry(process.id).or_insert((process, 0));
         known.yields_to(&process)?;
-        let replaces = !known.is(&process);
-        (*known, *streams) = (process, if replaces { 1 } else { *streams + 1 });
-        Ok((Visit { visitors: Arc::clone(visitors), peer }, replaces))
+        (*known, *streams) = (process, if known.is(&process) { *streams + 1 } else { 1 });
+        Ok((Visit { visitors: Arc::clone(visitors), peer }, *streams == 1))
     }
 
     /// Checks that no other process has a better claim to this node id.

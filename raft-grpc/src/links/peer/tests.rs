@@ -37,6 +37,8 @@ async fn a_former_member_is_forgotten_after_a_while_unless_it_goes_on_talking() 
     tokio::time::advance(FORMER_MEMBER_KEPT).await;
     links.follow(GroupId(0), &members([1, 3]));
     assert_eq!(linked(&links), [3]);
+    links.heard(id(2), 0);
+    assert_eq!(linked(&links), [2, 3], "it may lead now, by entries that this log lacks");
 }
 
 #[tokio::test(start_paused = true)]

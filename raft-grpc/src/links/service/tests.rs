@@ -185,13 +185,13 @@ async fn an_order_must_come_from_a_member_and_mean_something() {
         (hello(), None, Code::InvalidArgument, "malformed order"),
         (hello(), remove(0), Code::InvalidArgument, "malformed order"),
     ] {
-        let request = wire::OrderRequest { hello, timeout_ms: 1000, order, group: 0 };
+        let request = wire::OrderRequest { hello, timeout_ms: 1000, order, group: 0, as_of: None };
         let end = client.order(request).await.unwrap_err();
         assert_eq!(end.code(), code, "{end}");
         assert!(end.message().contains(reason), "{end}");
     }
     let (hello, order) = (hello(), remove(3));
-    let request = wire::OrderRequest { hello, timeout_ms: 1000, order, group: 0 };
+    let request = wire::OrderRequest { hello, timeout_ms: 1000, order, group: 0, as_of: None };
     let reply = client.order(request).await.unwrap().into_inner();
     identity.check_welcome(reply.welcome, id(1)).unwrap();
     let end = crate::links::convert::order_outcome_from_wire(reply.outcome);

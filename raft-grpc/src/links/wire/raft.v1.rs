@@ -629,6 +629,9 @@ pub struct OrderRequest {
     /// The Raft group, 0 in a cluster with a single one. A node that does not run it answers NotLeader.
     #[prost(uint64, tag = "7")]
     pub group: u64,
+    /// With remove_member: refuse as STALE if the members have changed after this index of the log.
+    #[prost(uint64, optional, tag = "9")]
+    pub as_of: ::core::option::Option<u64>,
     #[prost(oneof = "order_request::Order", tags = "3, 4, 5, 6, 8")]
     pub order: ::core::option::Option<order_request::Order>,
 }
@@ -1339,4 +1342,4 @@ pub mod raft_server {
 }
 /// The CRC-32C of `proto/raft.proto`.
 #[cfg(test)]
-pub(crate) const CHECKSUM: u32 = 2650679586;
+pub(crate) const CHECKSUM: u32 = 230107196;

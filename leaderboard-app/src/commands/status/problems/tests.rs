@@ -27,6 +27,8 @@ fn each_problem_is_named_and_nothing_else() {
     let none = || json!({});
     assert_eq!(said(&[none(), none(), json!({ "cluster_id": "a" })]), Vec::<String>::new());
     let clock = |id, ahead: i64| json!({ "id": id, "address": "a:1", "connected": true, "clock_ahead_seconds": ahead });
+    let of_former_member = json!({ "links": [clock(2, 0), clock(4, 60)] });
+    assert_eq!(said(&[of_former_member, none(), none()]), Vec::<String>::new());
     let voter = |id, healthy: bool| json!({ "id": id, "kind": "voter", "healthy": healthy });
     let members = |members: &[Value]| json!({ "members": members });
     for (differences, words) in [

@@ -60,6 +60,7 @@ impl Setup {
             _ => Err(end),
         });
         let order = wire::OrderRequest {
+            as_of: None,
             hello: Some(hello.clone()),
             timeout_ms: 10,
             order: Some(wire::order_request::Order::Promote(2)),
