@@ -48,6 +48,7 @@ use super::failover::{Failover, SLOW};
 use super::node::Node;
 use super::nodes::Nodes;
 use super::problem::Outcome;
+use super::problem::wrong_cluster;
 use super::reply::ReplyBody;
 use super::request::ClientRequest;
 use super::tried::{Tried, speaks_for_all_tries, understand};
@@ -223,6 +224,13 @@ impl Forwarder {
                 tries.hope_this_round |= refused.is_passing();
                 tries.last_refusal = Some(refused);
                 &self.retries.refused
+            }
+            Tried::Misdirected(Claim::Id(id))
+                if request.names_cluster
+                    && !tries.may_be_applied
+                    && self.nodes.cluster().as_ref() == Some(&id) =>
+            {
+                return Some(wrong_cluster(id).map(ReplyBody::from));
             }
             Tried::Misdirected(_) => {
                 let error = "the node does not belong to the cluster that most nodes name";

@@ -4,6 +4,7 @@ use bytes::Bytes;
 use http::header::{ALLOW, CONNECTION};
 use http::{HeaderValue, Response};
 
+use crate::edge::headers::RAFT_CLUSTER;
 use crate::edge::problem;
 pub(super) use crate::edge::problem::{Code, Outcome, Retry};
 use crate::edge::protection::Denied;
@@ -13,6 +14,14 @@ pub(super) fn denied(why: Denied) -> Response<Bytes> {
     let mut response = Problem::new(why.code(), why.detail()).response();
     let (name, value) = why.header();
     response.headers_mut().insert(name, value);
+    response
+}
+
+/// The refusal of a request that names another cluster than the one with this id.
+pub(super) fn wrong_cluster(id: HeaderValue) -> Response<Bytes> {
+    let detail = "this balancer serves another cluster than the one in Raft-Cluster";
+    let mut response = Problem::new(Code::WrongCluster, detail).response();
+    response.headers_mut().insert(RAFT_CLUSTER, id);
     response
 }
 
@@ -96,5 +105,6 @@ const fn passes(code: Code) -> bool {
             | Code::TooManyRequests
             | Code::NoNodeReachable
             | Code::Overloaded
+            | Code::WrongCluster
     )
 }

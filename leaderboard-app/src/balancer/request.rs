@@ -47,6 +47,8 @@ pub(super) struct ClientRequest {
     /// Whether the balancer sends nodes its time limit. If the client's own limit is malformed, it
     /// forwards that instead, and the nodes refuse it in the API's format.
     pub(super) announces_timeout: bool,
+    /// The client has named a cluster. It may be a balancer that takes this one for its node.
+    pub(super) names_cluster: bool,
     _lease: Lease,
 }
 
@@ -69,9 +71,10 @@ impl ClientRequest {
             || parameters().any(|parameter| parameter == "consistency=leader")
     }
 
-    /// Has only the nodes of this cluster accept the request.
+    /// Has only the nodes of this cluster accept the request, unless the client has named one.
     pub(super) fn aim_at(&mut self, choice: Option<Choice>) {
         let cluster = match choice {
+            _ if self.names_cluster => return,
             None => UNKNOWN_CLUSTER,
             Some(Choice { id, is_confirmed: true }) => id,
             Some(_) if self.needs_confirmed_cluster() => NO_CLUSTER,
@@ -173,6 +176,7 @@ where
         method: parts.method,
         kind,
         target,
+        names_cluster: headers.contains_key(RAFT_CLUSTER),
         headers,
         body,
         deadline,

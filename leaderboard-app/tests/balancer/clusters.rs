@@ -275,3 +275,18 @@ async fn stranger_is_probed_on_new_connections() {
     let noticing = async { while foreign(&front).await[0] {} };
     within("the member to be found", noticing).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn balancer_of_another_cluster_at_the_address_of_a_node_applies_no_write() {
+    let (own, other) = (Lone::start().await, Lone::start().await);
+    let addresses = [Address::of(&own).await, Address::of(&own).await, Address::of(&own).await];
+    let others = [Address::of(&other).await];
+    let (front, stranger) = (before(&addresses).await, before(&others).await);
+    assert_eq!((vote(&front).await, vote(&stranger).await), (200, 200));
+
+    addresses[0].1.send_replace(Some(stranger.address));
+    for _ in 0..9 {
+        assert_eq!(vote(&front).await, 200);
+    }
+    assert_eq!((own.votes(), other.votes()), (10, 1));
+}
