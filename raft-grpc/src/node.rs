@@ -198,6 +198,7 @@ impl Recovered {
     fn enter(&self, config: &NodeConfig, network: &Network) -> Bootstrap {
         network.identity.update(|admission| {
             admission.enter(self.group, self.configurations.clone(), self.is_empty);
+            admission.on_term(self.group, self.node.status().term);
             if self.joined {
                 admission.mark_joined(self.group);
             }

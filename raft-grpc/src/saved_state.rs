@@ -9,7 +9,8 @@ use std::io;
 use std::sync::LazyLock;
 
 use raft_core::{
-    DirectoryId, LogBase, LogIndex, LogPosition, Membership, NodeId, Restored, SnapshotId,
+    DirectoryId, LogBase, LogIndex, LogPosition, Membership, Node, NodeId, Restored, SnapshotId,
+    Status,
 };
 use raft_state_machine::{Capture, StateMachine, SyncState};
 use raft_wal::{OpenError, Opened};
@@ -159,6 +160,13 @@ impl SavedState {
             membership_index,
         })
     }
+}
+
+/// Whether the next start finds this id in the log, whenever the power fails.
+pub(crate) fn is_in_durable_log(cluster: DirectoryId, node: &Node) -> bool {
+    let Status { id, membership, membership_index, commit, durable, .. } = node.status();
+    let own = node.origin().directory.filter(|_| is_only_voter(&membership, id));
+    membership.cluster().or(own) == Some(cluster) && commit.min(durable) >= membership_index
 }
 
 fn is_only_voter(members: &Membership, node: NodeId) -> bool {

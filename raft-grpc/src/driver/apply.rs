@@ -114,8 +114,8 @@ enum Job {
 #[derive(Clone, Copy, Debug)]
 enum ClusterId {
     Unknown,
-    /// The log has it at this index or before.
-    Committed(DirectoryId, LogIndex),
+    /// The node may have it from its leader, before its log does.
+    Known(DirectoryId),
     Saved,
 }
 
@@ -154,11 +154,11 @@ impl ApplyQueue {
             && let Some(cluster) = node.cluster_id()
         {
             self.send(Job::CheckCluster(cluster));
-            self.cluster = ClusterId::Committed(cluster, node.status().commit);
+            self.cluster = ClusterId::Known(cluster);
         }
         // The next start compares the files with the log, so the log must get the id first.
-        if let ClusterId::Committed(cluster, index) = self.cluster
-            && node.status().durable >= index
+        if let ClusterId::Known(cluster) = self.cluster
+            && saved_state::is_in_durable_log(cluster, node)
         {
             self.send(Job::SaveCluster(cluster));
             self.cluster = ClusterId::Saved;

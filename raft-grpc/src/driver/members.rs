@@ -63,10 +63,13 @@ pub(super) fn follow_members(
             identity.on_snapshot(group, &status.membership, status.membership_index);
             links.follow(group, &status.membership);
         }
-        // The next leader may get another address for a newcomer.
-        Event::Role { role: RoleKind::Follower, .. } => {
-            let members = node.status().membership;
-            identity.book.retain_given(|id| !members.contains(id));
+        Event::Role { role, term, .. } => {
+            identity.admission().on_term(group, *term);
+            // The next leader may get another address for a newcomer.
+            if *role == RoleKind::Follower {
+                let members = node.status().membership;
+                identity.book.retain_given(|id| !members.contains(id));
+            }
         }
         Event::Committed { index } => identity.on_committed(group, *index),
         _ => {}

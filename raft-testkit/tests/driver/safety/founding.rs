@@ -8,7 +8,7 @@ use raft_grpc::{
 };
 
 use super::{add, make_leader, sum, was_refused};
-use crate::harness::{Cluster, Counter, finish, id, simulate, until, wait_for};
+use crate::harness::{Cluster, Counter, finish, id, simulate, until, wait_for, world};
 
 /// Two clusters of the same name, whose nodes all advertise their addresses.
 fn two_clusters() -> [Cluster; 2] {
@@ -277,5 +277,31 @@ fn node_that_has_bootstrapped_alone_stops_when_a_cluster_adds_it() {
         let via = cluster.node(2);
         via.add_member(id(1), &there.to_string()).expect("a learner");
         assert_stops(&mut cluster, 1, |end| matches!(end, Fatal::LostDirectory { .. }));
+    });
+}
+
+/// The first leader commits with one follower and loses its disk. The other follower has only voted.
+#[test]
+fn first_leader_that_is_wiped_is_refused_by_a_voter_with_an_empty_log() {
+    simulate(|| {
+        let mut cluster = Cluster::started(3);
+        let status = |cluster: &Cluster, number| cluster.node(number).status().raft;
+        let leader = wait_for("a candidate", || {
+            (1..=3).find(|&number| status(&cluster, number).role == RoleKind::Candidate)
+        });
+        let (voter, other) = (leader % 3 + 1, (leader + 1) % 3 + 1);
+        until("its request", || status(&cluster, voter).term > Term(0));
+        cluster.isolate(voter);
+        assert_eq!(cluster.propose(leader, 1), Ok(1));
+        assert_eq!(status(&cluster, voter).last, LogPosition::ZERO);
+
+        cluster.kill(leader);
+        cluster.machine(leader).wipe();
+        cluster.kill(other);
+        world().heal();
+        cluster.start(leader);
+        cluster.until_joining(leader, Joining::Replacement);
+        cluster.start(other);
+        assert_eq!(sum(&cluster, voter), 1);
     });
 }
