@@ -163,7 +163,7 @@ impl<S: StateMachine> SimCluster<S> {
         }
     }
 
-    /// Waits for a leader that a majority follows.
+    /// Waits for a leader that a majority follows, and is not cut off from.
     ///
     /// # Panics
     /// If there is none within a minute.
@@ -182,7 +182,10 @@ impl<S: StateMachine> SimCluster<S> {
             let Some(own) = status(id).filter(|it| it.role == RoleKind::Leader) else {
                 return false;
             };
-            let follows = |other| status(other).is_some_and(|it| it.leader == Some(id));
+            // A follower needs an election timeout to notice a cut.
+            let is_cut = |other| self.world.is_cut(&nodes[&id].machine, &nodes[&other].machine);
+            let follows =
+                |other| status(other).is_some_and(|it| it.leader == Some(id)) && !is_cut(other);
             own.membership.is_quorum(follows)
         })
     }

@@ -232,6 +232,13 @@ impl World {
         self.set_link(b, a, Link::CUT);
     }
 
+    /// Whether the path between two machines is cut in either direction.
+    pub(crate) fn is_cut(&self, a: &Machine, b: &Machine) -> bool {
+        let links = &self.0.shared.fabric.borrow().links;
+        let is_cut = |path| links.get(&path).is_some_and(|link| link.is_cut);
+        is_cut((a.ip(), b.ip())) || is_cut((b.ip(), a.ip()))
+    }
+
     /// Makes all links healthy.
     pub fn heal(&self) {
         self.0.shared.fabric.borrow_mut().links.clear();

@@ -23,6 +23,8 @@ enum Bug {
     BlindToItsBatch,
     /// The `Capture` reads the state when it runs, not when `snapshot` was called.
     LateCapture,
+    /// The `Capture` fails.
+    FailingCapture,
     /// `sync` returns the newest position, and makes nothing durable.
     SyncDoesNothing,
     /// The position reaches the disk, the data do not.
@@ -94,6 +96,9 @@ impl StateMachine for Counter {
     }
 
     fn snapshot(&self) -> Capture {
+        if self.bug == Bug::FailingCapture {
+            return Capture::new(|_| Err(std::io::Error::other("planted")));
+        }
         if self.bug != Bug::LateCapture {
             return self.count().to_be_bytes().to_vec().into();
         }
@@ -173,6 +178,22 @@ fn random_run_with_an_apply_that_is_blind_to_its_batch_fails() {
 #[test]
 fn random_run_with_a_capture_that_reads_late_fails() {
     assert_wrong_count(Bug::LateCapture);
+}
+
+#[test]
+fn random_run_with_a_capture_that_fails_says_so() {
+    let failure = first_failure(Bug::FailingCapture);
+    assert!(failure.contains("cannot write a snapshot: planted"), "{failure}");
+}
+
+#[test]
+fn leader_after_an_isolation_is_another_node() {
+    World::run(1, async |world| {
+        let cluster = SimCluster::start(&world, 3, counters(Bug::None));
+        let old = cluster.leader().await;
+        cluster.isolate(old);
+        assert_ne!(cluster.leader().await, old);
+    });
 }
 
 #[test]
@@ -285,5 +306,23 @@ fn node_with_an_invalid_setting_reports_its_failure() {
         let id = cluster.members()[0];
         world.until(|| cluster.failure(id).is_some()).await;
         assert!(cluster.failure(id).unwrap().contains("request_timeout"));
+    });
+}
+
+/// It learns the id of the cluster from the first heartbeat, long before its log has it.
+#[test]
+fn new_member_that_loses_power_before_it_has_the_log_starts_again() {
+    World::run(1, async |world| {
+        let cluster = SimCluster::start(&world, 3, counters(Bug::None));
+        after_some_commands(&world, &cluster).await;
+        let new = NodeId::new(4).unwrap();
+        world.set_idle_interval(Duration::from_millis(1));
+        let follows = |line: &str| line.contains(" n4 ") && line.contains("follows");
+        let following = world.until(|| world.trace().lines().any(follows));
+        futures_util::future::select(Box::pin(cluster.add_member()), Box::pin(following)).await;
+        cluster.crash(new);
+        cluster.restart(new);
+        world.sleep(Duration::from_secs(1)).await;
+        assert_eq!(cluster.failure(new), None);
     });
 }

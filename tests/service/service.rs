@@ -23,7 +23,7 @@ mod real;
 mod registers;
 
 /// Each test has a cluster of processes and clients; more tests would delay each other's heartbeats.
-const THREADS: usize = 3;
+const THREADS: usize = 4;
 
 /// Runs the tests. If a test has started this program again, it is the program `leaderboard` instead.
 fn main() -> ExitCode {

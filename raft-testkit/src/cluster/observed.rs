@@ -56,7 +56,8 @@ impl Journal {
             records.violate(format!("{id} applies {:?} in place of {:?}", own.entry, first.entry));
         } else if first.response != own.response {
             records.violate(format!(
-                "{id} answers {:?} at {position} with {:?}, but the first answer was {:?}",
+                "{id} answers {:?} at {position} with {:?}, but the first answer was {:?}: \
+                 `apply` is not deterministic, or a snapshot or a restart has changed the state",
                 own.entry.command, own.response, first.response
             ));
         }
@@ -122,10 +123,15 @@ impl<S: StateMachine> StateMachine for Observed<S> {
     }
 
     fn snapshot(&self) -> Capture {
-        let capture = self.state.snapshot();
-        Capture::new(|to| {
+        let (capture, id, journal) = (self.state.snapshot(), self.id, self.journal.clone());
+        Capture::new(move |to| {
             delay();
-            capture.write(to)
+            // In memory first, to tell an error of the capture from one of the disk.
+            let mut bytes = Vec::new();
+            capture.write(&mut bytes).inspect_err(|error| {
+                journal.records().violate(format!("{id} cannot write a snapshot: {error}"));
+            })?;
+            to.write_all(&bytes)
         })
     }
 

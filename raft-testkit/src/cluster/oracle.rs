@@ -43,7 +43,9 @@ impl<S: StateMachine> SimCluster<S> {
                     break sample;
                 }
                 if self.world.now() > deadline {
-                    self.fail(&format!("{id} answers no linearizable read"));
+                    self.fail(&format!(
+                        "{id} answers no linearizable read; if it is down or cut off, call `heal`"
+                    ));
                 }
                 self.world.sleep(TRY_TIME / 20).await;
             };

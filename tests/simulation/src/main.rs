@@ -5,7 +5,7 @@ use std::num::NonZeroUsize;
 use std::process::ExitCode;
 use std::time::Instant;
 
-use clap::Parser;
+use clap::{Parser, value_parser};
 use indicatif::{ProgressBar, ProgressStyle};
 use service_simulation::campaign::{Campaign, replay_command};
 
@@ -15,15 +15,18 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 /// How much of the trace of the first failure is shown.
 const LINES_SHOWN: usize = 60;
 
+/// The first seed and the number of seeds add up without overflow.
+const SEED_MAX: u64 = u64::MAX / 2;
+
 /// Runs the whole service in a simulation, under random faults, and checks its promises
 #[derive(Parser)]
 #[command(name = "simulate-service")]
 struct Args {
     /// How many seeds to run
-    #[arg(long, default_value_t = 200)]
+    #[arg(long, default_value_t = 200, value_parser = value_parser!(u64).range(1..=SEED_MAX))]
     seeds: u64,
     /// The first seed
-    #[arg(long, default_value_t = 1)]
+    #[arg(long, default_value_t = 1, value_parser = value_parser!(u64).range(..=SEED_MAX))]
     from: u64,
     /// How many seeds run at once [default: the number of processors]
     #[arg(long)]
@@ -38,7 +41,7 @@ struct Args {
     #[arg(long, value_name = "SEED", conflicts_with_all = ["seeds", "from"])]
     replay: Option<u64>,
     /// Add the debug messages to the trace
-    #[arg(long, requires = "replay")]
+    #[arg(long, requires = "replay", conflicts_with_all = ["seeds", "from"])]
     verbose: bool,
 }
 
@@ -54,8 +57,7 @@ fn main() -> ExitCode {
 fn replay(seed: u64, is_verbose: bool) -> bool {
     let report = service_simulation::run(seed, is_verbose);
     let verdict = report.violation.as_deref().unwrap_or("all promises hold");
-    // If the reader has closed the pipe, it has read enough.
-    let _ = writeln!(std::io::stdout(), "{}seed {seed}: {verdict}", report.trace);
+    say(&format!("{}seed {seed}: {verdict}", report.trace));
     report.violation.is_none()
 }
 
@@ -68,7 +70,7 @@ fn campaign(args: &Args) -> bool {
         !args.keep_going && !campaign.failures.is_empty()
             || args.until_all_kinds && campaign.missing().is_empty()
     };
-    let seeds = args.from..args.from.saturating_add(args.seeds);
+    let seeds = args.from..args.from + args.seeds;
     let campaign = Campaign::run(seeds, threads, is_over, |seed, report| {
         bar.inc(1);
         let Some(violation) = &report.violation else { return };
@@ -76,22 +78,27 @@ fn campaign(args: &Args) -> bool {
         let hidden = report.trace.lines().count().saturating_sub(shown);
         let end: String = report.trace.split_inclusive('\n').skip(hidden).collect();
         let replay = replay_command(seed);
-        bar.suspend(|| println!("{end}seed {seed}: {violation}\nthe whole trace: {replay}\n"));
+        bar.suspend(|| say(&format!("{end}seed {seed}: {violation}\nthe whole trace: {replay}\n")));
     });
     bar.finish_and_clear();
     let (Campaign { seeds, time, kinds, operations, failures, .. }, took) =
         (&campaign, begin.elapsed());
-    println!("kinds: {kinds:?}\noperations: {operations:?}");
+    say(&format!("faults, procedures and checks: {kinds:?}\nrequests and answers: {operations:?}"));
     let speed = time.as_secs_f64() / took.as_secs_f64() / threads as f64;
-    println!(
+    say(&format!(
         "{seeds} seeds, {} failed: {} simulated minutes in {took:.0?}, {speed:.0} times real time on each of {threads} threads",
         failures.len(),
         time.as_secs() / 60
-    );
+    ));
     let missing = campaign.missing();
     if args.until_all_kinds && !missing.is_empty() {
-        println!("these have never happened: {missing:?}; run more seeds");
+        say(&format!("these have never happened: {missing:?}; run more seeds"));
         return false;
     }
     failures.is_empty()
+}
+
+fn say(text: &str) {
+    // If the reader has closed the pipe, it has read enough.
+    let _ = writeln!(std::io::stdout(), "{text}");
 }
