@@ -127,7 +127,7 @@ impl Forwarder {
             // After an unknown outcome, the client can repeat the request with this key.
             response.headers_mut().insert(IDEMPOTENCY_KEY, key.clone());
         }
-        if request.is_unconfirmed() {
+        if request.is_unconfirmed() && response.status() != StatusCode::MISDIRECTED_REQUEST {
             response.headers_mut().insert(RAFT_CLUSTER, NO_CLUSTER);
         } else if let Some(session) = &request.session {
             session.remember(request.is_write(), response.headers_mut());

@@ -117,10 +117,10 @@ pub(super) async fn ask(
 }
 
 async fn probe_once(node: &Node, nodes: &Nodes, client: &NodeClient, limit: Duration) -> Probed {
-    // An open connection would stay with a stranger after the name has returned to the member.
+    // An open connection would stay with a stranger or a removed node after the name has moved.
     let served = nodes.cluster();
     let is_own = node.claim().id() == served.as_ref();
-    let answer = ask(node, client, limit, is_own).await;
+    let answer = ask(node, client, limit, is_own && !node.is_down()).await;
     let claim = answer.as_ref().map_or(Claim::Nothing, |answer| Claim::of(answer.headers()));
     nodes.hear_claim(node, claim);
     match answer {

@@ -265,9 +265,11 @@ pub(super) async fn remove(client: &Client, id: u64) -> Result<(), Failure> {
     let code_is =
         |error: &RequestError, code| matches!(error, RequestError::Refused(it) if it.code == code);
     for tries_left in (0..REMOVAL_TRIES).rev() {
-        // A request that arrives after this command has ended must not remove a replacement.
-        let body = json!({ "as_of": view.last_index });
-        let mut removed = client.operate(&Method::DELETE, &path, Some(&body), client.timeout).await;
+        // A request that arrives after this command has ended must not remove a replacement. Only
+        // the leader is sure to have the last change.
+        let body = view.leads().then(|| json!({ "as_of": view.last_index }));
+        let mut removed =
+            client.operate(&Method::DELETE, &path, body.as_ref(), client.timeout).await;
         if removed.as_ref().is_err_and(|error| code_is(error, "unknown_parameter")) {
             // The node runs an earlier release.
             removed = client.operate(&Method::DELETE, &path, None, client.timeout).await;
