@@ -116,6 +116,12 @@ fn replication(
                     connected";
         found.push(text.to_owned());
     }
+    // Only members are asked, so a stall of such a leader would go unnoticed.
+    let is_unasked =
+        |id: &u64| reference.member(*id).is_none() && views.iter().all(|view| view.node != *id);
+    found.extend(reference.leader.filter(is_unasked).map(|id| {
+        format!("node {id} leads, but is no member: a change of the members is not complete")
+    }));
     for view in views {
         found.extend(beyond_leader(view, reference, before));
         if let Some(text) = stall(view, before) {

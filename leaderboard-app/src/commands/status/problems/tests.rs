@@ -134,3 +134,9 @@ fn node_that_makes_progress_is_not_reported_as_stalled() {
     let done = view(2, &json!({}));
     assert_eq!(problems(&[&later, &done], &[&leader, &done]), [], "it had all there was then");
 }
+
+#[test]
+fn leader_whose_removal_is_not_committed_is_a_problem() {
+    let said = said(&[(); 3].map(|()| json!({ "role": "follower", "leader": 4 })));
+    assert!(said.iter().any(|text| text.contains("node 4 leads, but is no member")), "{said:?}");
+}
