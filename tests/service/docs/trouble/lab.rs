@@ -65,7 +65,7 @@ impl Lab {
             status.membership.nodes().all(|id| status.membership.directory(id).is_some())
                 && status.commit >= status.membership_index
         };
-        while !lab.nodes.values().all(is_named) {
+        while size > 1 && !lab.nodes.values().all(is_named) {
             polling.pause_or("the log does not name all directories".to_owned()).await?;
         }
         Ok(lab)
