@@ -37,7 +37,7 @@ const GONE_MAX: usize = 16;
 /// the index.
 const PEER_PROGRESS_MAX: usize = 64;
 
-/// What each node sends with its messages, so that a leader can choose a successor.
+/// The progress that each node sends with its messages, so that a leader can choose a successor.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Progress {
     /// Its state machine reflects the log up to this index.
