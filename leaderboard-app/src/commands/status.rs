@@ -190,6 +190,9 @@ impl Round {
             let text = "only the leader knows whether all have caught up: list it in --endpoints";
             return Some(text.to_owned());
         };
+        if leader.bootstrapping {
+            return Some("the log does not name the data directories of all members yet".to_owned());
+        }
         let goal = *goal.get_or_insert(leader.last_index);
         leader.members.iter().find_map(|member| {
             let (verb, index) = match self.views.iter().find(|view| view.node == member.id) {

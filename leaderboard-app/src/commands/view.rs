@@ -26,6 +26,9 @@ pub(super) struct ClusterView {
     // Older versions do not send these fields.
     #[serde(default)]
     pub(super) cluster_id: Option<String>,
+    /// The log does not name the data directories of all members yet.
+    #[serde(default)]
+    pub(super) bootstrapping: bool,
     /// Why the node waits to be added, if it does.
     #[serde(default)]
     pub(super) joining: Option<String>,

@@ -36,6 +36,8 @@ struct Cluster {
     cluster: String,
     /// Distinguishes clusters, also those with one name; `null` until this node belongs to one.
     cluster_id: Option<String>,
+    /// The log does not name the data directories of all members yet.
+    bootstrapping: bool,
     /// Set while this node is empty and waits to be added: `new_member`, or `replacement` if the
     /// member with its number must be removed first.
     joining: Option<&'static str>,
@@ -238,6 +240,7 @@ pub(crate) async fn cluster(api: Arc<Api>, request: Request) -> Result<Response,
         diverged: difference.map(Diverged::from),
         incarnation: id_text(status.incarnation),
         cluster_id: status.cluster_id.map(|id| id_text(id.get())),
+        bootstrapping: is_bootstrapping(&status),
         joining: status.joining.map(|why| match why {
             Joining::Replacement => "replacement",
             _ => "new_member",
@@ -257,6 +260,14 @@ pub(crate) async fn cluster(api: Arc<Api>, request: Request) -> Result<Response,
         events: events::last(&api),
         cluster: status.cluster,
     }))
+}
+
+/// A single node records no names, and neither does a cluster with a member of an older version.
+fn is_bootstrapping(status: &NodeStatus) -> bool {
+    let members = &status.raft.membership;
+    members.nodes().nth(1).is_some()
+        && status.awaits_upgrade.is_none()
+        && members.nodes().any(|id| members.directory(id).is_none())
 }
 
 pub(super) fn id_text(id: u128) -> String {
@@ -421,6 +432,7 @@ impl Cluster {
         Self {
             cluster: "leaderboard".to_owned(),
             cluster_id: Some("5d0c8e7b41f29a36c07e1b84d93f62a5".to_owned()),
+            bootstrapping: false,
             joining: None,
             stall: None,
             build: Build { version: "0.1.0".to_owned(), commit: "d5fe6a05".to_owned() },

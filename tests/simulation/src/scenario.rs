@@ -117,8 +117,6 @@ async fn launch(site: &Site, cluster: &Rc<Cluster>) -> Result<(), Violation> {
     if cluster.trusted().len() == cluster.nodes().len() {
         // Until then, a founder that loses its disk or its place is no member to replace.
         check_status(site, &cluster.nodes()).await?;
-        // A known limit: until the log names them, first members count by their numbers.
-        site.world.sleep(Duration::from_millis(300)).await;
     }
     Ok(())
 }

@@ -16,7 +16,6 @@ use super::run;
 use crate::real::Result;
 use crate::real::client::Client;
 use crate::real::cluster::free_addresses;
-use crate::real::polling::Polling;
 
 /// The fate of the packets of a link.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -58,16 +57,6 @@ impl Lab {
             lab.restart(number).await?;
         }
         lab.succeed(&["status", "--wait", "30s"]).await?;
-        // Until the log names its directory, a node that is wiped counts as the member.
-        let polling = Polling::start();
-        let is_named = |node: &Node| {
-            let status = node.raft().status().raft;
-            status.membership.nodes().all(|id| status.membership.directory(id).is_some())
-                && status.commit >= status.membership_index
-        };
-        while size > 1 && !lab.nodes.values().all(is_named) {
-            polling.pause_or("the log does not name all directories".to_owned()).await?;
-        }
         Ok(lab)
     }
 
