@@ -16,21 +16,20 @@ use std::time::Duration;
 
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand, ValueEnum};
 use futures_util::future::{BoxFuture, LocalBoxFuture};
-use raft_grpc::{Fatal, StartError};
+use leaderboard_app_balancer::{BalancerArgs, BalancerError};
+use leaderboard_app_http::build_info::Build;
+pub use leaderboard_app_http::build_info::set_commit;
+use leaderboard_app_http::protection;
+use leaderboard_app_http::protection::KeyArgs;
+use leaderboard_app_tools::exit::{BAD_USAGE, DISK_FAILURE, FAILED, Failure, REFUSED_FOR_SAFETY};
+use leaderboard_app_tools::launcher::ClusterArgs;
+use leaderboard_app_tools::offline::certs::{CertsArgs, CertsError};
+use leaderboard_app_tools::offline::log::LogArgs;
+use leaderboard_app_tools::offline::{certs, log};
+use leaderboard_app_tools::{ClientCommand, exit, launcher};
+use raft_grpc::Fatal;
 use tracing_subscriber::EnvFilter;
 
-use crate::balancer::{self, BalancerArgs, BalancerError};
-use crate::build_info::Build;
-pub use crate::build_info::set_commit;
-use crate::cluster::{self, ClusterArgs};
-use crate::commands::certs::{self, CertsArgs, CertsError};
-use crate::commands::log_command::{self, LogArgs};
-use crate::commands::{
-    self, BackupArgs, BenchArgs, BoardsArgs, ExportArgs, ImportArgs, MembersArgs, PlayersArgs,
-    RankArgs, SnapshotArgs, StatusArgs, SubmitArgs, TopArgs, TransferArgs,
-};
-use crate::edge::protection::{self, KeyArgs};
-use crate::exit::{BAD_USAGE, DISK_FAILURE, FAILED, Failure, REFUSED_FOR_SAFETY};
 use crate::node::{self, NodeError, NodeOptions};
 
 mod config_file;
@@ -101,53 +100,15 @@ struct CommonArgs {
 #[derive(Debug, Subcommand)]
 enum Command {
     /// Run a whole cluster on this machine: nodes, balancer and pages
-    #[command(after_help = cluster::CLUSTER_HELP)]
+    #[command(after_help = launcher::CLUSTER_HELP)]
     Cluster(ClusterArgs),
     /// Run a node of a cluster; without options, one that is a cluster by itself
     #[command(after_help = node::NODE_HELP)]
     Node(Box<NodeOptions>),
     /// Distribute requests over the nodes of a cluster
     Balancer(BalancerArgs),
-    /// Show the health of a cluster and its nodes
-    #[command(after_help = commands::STATUS_HELP)]
-    Status(StatusArgs),
-    /// List, add, promote and remove members of a cluster
-    Members(MembersArgs),
-    /// Transfer leadership to another node
-    #[command(after_help = commands::TRANSFER_HELP)]
-    Transfer(TransferArgs),
-    /// Take a snapshot on the nodes now
-    #[command(after_help = commands::SNAPSHOT_HELP)]
-    Snapshot(SnapshotArgs),
-    /// Save the state of a cluster, and start a new cluster from it
-    #[command(after_help = commands::BACKUP_HELP)]
-    Backup(BackupArgs),
-    /// List, create, change and delete boards
-    Boards(BoardsArgs),
-    /// Correct scores and names, and remove players
-    #[command(alias = "scores")]
-    Players(PlayersArgs),
-    /// Submit a score
-    #[command(after_help = commands::SUBMIT_HELP)]
-    Submit(SubmitArgs),
-    /// Submit the scores of a file
-    #[command(after_help = commands::IMPORT_HELP)]
-    Import(Box<ImportArgs>),
-    /// Write a board's ranking to a file
-    #[command(after_help = commands::EXPORT_HELP)]
-    Export(ExportArgs),
-    /// Show the best players of a board
-    #[command(after_help = commands::TOP_HELP)]
-    Top(TopArgs),
-    /// Show a player's rank
-    #[command(after_help = commands::RANK_HELP)]
-    Rank(RankArgs),
-    /// Show a board's ranking and follow its changes
-    #[command(after_help = commands::WATCH_HELP)]
-    Watch(TopArgs),
-    /// Measure a cluster's throughput, and check that every score was counted
-    #[command(after_help = commands::BENCH_HELP)]
-    Bench(BenchArgs),
+    #[command(flatten)]
+    Client(ClientCommand),
     /// Inspect the log directory of a stopped node
     Log(LogArgs),
     /// Create certificates for TLS, between nodes and for clients
@@ -197,7 +158,7 @@ where
 
 /// Like [`run_from`], for a launcher that lets its users stop and break the nodes that it has
 /// started: a balancer forwards such requests from the operators' page to the launcher's Unix
-/// socket. See [`balancer::BalancerConfig::launcher`].
+/// socket. See [`BalancerConfig::launcher`](crate::balancer::BalancerConfig::launcher).
 #[must_use]
 pub fn run_for_launcher<I, T>(args: I, socket: PathBuf) -> ExitCode
 where
@@ -233,7 +194,7 @@ fn run(args: &[OsString], launcher: Option<PathBuf>) -> ExitCode {
         Command::Node(node) => open_files::fit(&mut node.args.connections_max, 1),
         // A client that follows a stream needs a connection to a node too.
         Command::Balancer(args) => open_files::fit(&mut args.connections_max, 2),
-        Command::Backup(_) => open_files::raise_limit(), // It may open all files of a long log.
+        Command::Client(command) if command.opens_many_files() => open_files::raise_limit(),
         _ => {}
     }
     let runtime = match &cli.command {
@@ -267,7 +228,7 @@ fn run_alone(cli: &Cli) -> Option<ExitCode> {
     Some(match &cli.command {
         Command::Log(args) => {
             open_files::raise_limit(); // All files of a long log are open at once.
-            ExitCode::from(log_command::run(args))
+            ExitCode::from(log::run(args))
         }
         Command::Certs(args) => print_or_fail(certs::run(args), cli),
         Command::Key(args) => match protection::run_key_command(args) {
@@ -307,34 +268,24 @@ fn parse_with(mut command: clap::Command, args: &[OsString]) -> Result<Cli, clap
     Ok(Cli { warnings, ..Cli::from_arg_matches(&matches)? })
 }
 
-/// The future of the command. Boxed, because one function with all of them takes long to compile.
+/// The future of the command.
 fn obey<'a>(
     cli: &'a Cli,
     shutdown: BoxFuture<'static, ()>,
 ) -> LocalBoxFuture<'a, Result<(), Failure>> {
     match &cli.command {
-        Command::Cluster(args) => Box::pin(cluster::run(args)),
-        // These commands may be interrupted at any time.
-        Command::Status(args) => Box::pin(commands::status(args)),
-        Command::Members(args) => Box::pin(commands::members(args)),
-        Command::Transfer(args) => Box::pin(commands::transfer(args)),
-        Command::Snapshot(args) => Box::pin(commands::snapshot(args)),
-        Command::Backup(args) => Box::pin(commands::backup(args)),
-        Command::Boards(args) => Box::pin(commands::boards(args)),
-        Command::Players(args) => Box::pin(commands::players(args)),
-        Command::Submit(args) => Box::pin(commands::submit(args)),
-        Command::Import(args) => Box::pin(commands::import(args)),
-        Command::Export(args) => Box::pin(commands::export(args)),
-        Command::Top(args) => Box::pin(commands::top(args)),
-        Command::Rank(args) => Box::pin(commands::rank(args)),
-        Command::Watch(args) => Box::pin(commands::watch(args)),
-        Command::Bench(args) => Box::pin(commands::bench(args)),
-        Command::Node(args) => {
-            Box::pin(async { Ok(node::run_with(NodeOptions::clone(args), shutdown).await?) })
-        }
-        Command::Balancer(args) => {
-            Box::pin(async { Ok(balancer::run(args.clone(), shutdown).await?) })
-        }
+        Command::Cluster(args) => Box::pin(launcher::run(args)),
+        Command::Client(command) => command.run(),
+        Command::Node(args) => Box::pin(async {
+            node::run_with(NodeOptions::clone(args), shutdown)
+                .await
+                .map_err(|error| node_failure(&error))
+        }),
+        Command::Balancer(args) => Box::pin(async {
+            leaderboard_app_balancer::run(args.clone(), shutdown)
+                .await
+                .map_err(|error| balancer_failure(&error))
+        }),
         // `run_alone` has run these.
         Command::Log(_)
         | Command::Certs(_)
@@ -356,35 +307,24 @@ fn shutdown(cli: &Cli) -> Result<BoxFuture<'static, ()>, Failure> {
     Ok(Box::pin(requested))
 }
 
-impl From<NodeError> for Failure {
-    fn from(error: NodeError) -> Self {
-        let exit_code = match &error {
-            NodeError::Usage(_) | NodeError::Start(StartError::Config(_)) => BAD_USAGE,
-            NodeError::Start(error) if error.is_safety_refusal() => REFUSED_FOR_SAFETY,
-            NodeError::Start(error) if error.is_disk_failure() => DISK_FAILURE,
-            NodeError::Fatal(Fatal::Disk(raft_wal::WalError::TooManyOpenFiles { .. })) => FAILED,
-            NodeError::Fatal(Fatal::Disk(_) | Fatal::DiskHangs) => DISK_FAILURE,
-            NodeError::Fatal(
-                Fatal::UnknownCommand { .. }
-                | Fatal::LostDirectory { .. }
-                | Fatal::NoFounder { .. },
-            ) => REFUSED_FOR_SAFETY,
-            _ => FAILED,
-        };
-        Self { exit_code, message: error.to_string() }
-    }
+fn node_failure(error: &NodeError) -> Failure {
+    let exit_code = match error {
+        NodeError::Usage(_) => BAD_USAGE,
+        NodeError::Start(error) => exit::code_of(error),
+        NodeError::Fatal(Fatal::Disk(raft_wal::WalError::TooManyOpenFiles { .. })) => FAILED,
+        NodeError::Fatal(Fatal::Disk(_) | Fatal::DiskHangs) => DISK_FAILURE,
+        NodeError::Fatal(
+            Fatal::UnknownCommand { .. } | Fatal::LostDirectory { .. } | Fatal::NoFounder { .. },
+        ) => REFUSED_FOR_SAFETY,
+        _ => FAILED,
+    };
+    Failure { exit_code, message: error.to_string() }
 }
 
-impl From<BalancerError> for Failure {
-    fn from(error: BalancerError) -> Self {
-        let exit_code = match &error {
-            BalancerError::Usage(_) | BalancerError::NoNodes | BalancerError::ListensOnNode(_) => {
-                BAD_USAGE
-            }
-            _ => FAILED,
-        };
-        Self { exit_code, message: error.to_string() }
-    }
+fn balancer_failure(error: &BalancerError) -> Failure {
+    use BalancerError::{ListensOnNode, NoNodes, Usage};
+    let is_usage = matches!(error, Usage(_) | NoNodes | ListensOnNode(_));
+    Failure { exit_code: if is_usage { BAD_USAGE } else { FAILED }, message: error.to_string() }
 }
 
 /// Prints the result of a command that needs no runtime.

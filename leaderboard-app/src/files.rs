@@ -62,6 +62,8 @@ pub(crate) static FILES: &[File] = files! {
 
 #[cfg(test)]
 mod tests {
+    use leaderboard_app_http::problem::Code;
+
     use super::*;
 
     /// A proxy may have the service below any path.
@@ -85,6 +87,10 @@ mod tests {
 
     #[test]
     fn every_file_is_served() {
+        assert_eq!(
+            Vec::from_iter(FILES.iter().map(|file| file.path)),
+            leaderboard_app_http::routes::FILES
+        );
         for (directory, under) in [("page", ""), ("reference", "/docs")] {
             let files = std::fs::read_dir(format!("{}/{directory}", env!("CARGO_MANIFEST_DIR")));
             for file in files.unwrap() {
@@ -98,5 +104,25 @@ mod tests {
                 assert!(FILES.iter().any(|file| file.path == path), "{path}");
             }
         }
+    }
+
+    #[test]
+    fn every_code_has_its_own_section_in_the_document() {
+        let document = include_str!("../docs/errors.md");
+        let mut words = Vec::new();
+        for code in Code::all() {
+            let (status, word, title) = code.describe();
+            let section = document.split(&format!("\n### {word}\n")).nth(1);
+            let section = section.unwrap_or_else(|| panic!("{word} is not described"));
+            let (number, title) = (status.as_u16().to_string(), format!(" · *{title}*"));
+            let line = section.trim_start().lines().next().unwrap_or_default();
+            assert!(line.starts_with(&number) && line.contains(&title), "{word}: {line}");
+            words.push(word);
+        }
+        let sections = document.lines().filter(|line| line.starts_with("### ")).count();
+        assert_eq!(sections, words.len(), "the document describes what does not exist");
+        words.sort_unstable();
+        words.dedup();
+        assert_eq!(words.len(), Code::all().count(), "two codes share a word");
     }
 }

@@ -19,12 +19,12 @@ use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
+use leaderboard_app_http::body::{Body, Response};
+use leaderboard_app_http::connection::exchange::Exchange;
+use leaderboard_app_http::connection::stream::ClientStream;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-use crate::edge::body::{Body, Response};
-use crate::edge::connection::exchange::Exchange;
-use crate::edge::connection::stream::ClientStream;
-use crate::{balancer, rest};
+use crate::rest;
 
 const HEAD_BYTES_MAX: usize = 16 << 10;
 
@@ -41,7 +41,7 @@ pub fn requests(input: &[u8]) {
     let runtime = runtime.expect("a thread's own runtime needs nothing");
     runtime.block_on(async {
         serve(input, rest::hostile::answer).await;
-        serve(input, balancer::hostile::answer).await;
+        serve(input, leaderboard_app_balancer::fuzz::answer).await;
     });
 }
 
@@ -235,7 +235,7 @@ mod tests {
 
     #[test]
     fn a_vote_comes_through() {
-        let seen = || (rest::hostile::votes_read(), balancer::hostile::admitted());
+        let seen = || (rest::hostile::votes_read(), leaderboard_app_balancer::fuzz::admitted());
         let before = seen();
         let body = r#"{"player":"alice","score":10}"#;
         let head = "POST /add_vote HTTP/1.1\r\nHost: a\r\nContent-Type: application/json\r\n";

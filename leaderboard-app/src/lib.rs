@@ -15,30 +15,38 @@
 //! may come from the leader; the node that received the request turns it into JSON. A linearizable
 //! read gets a read index from Raft, waits until this node has applied it, and reads the state.
 
-pub mod balancer;
-mod build_info;
 pub mod cli;
-mod cluster;
-mod commands;
-mod data_home;
-mod edge;
-mod exit;
 mod files;
 #[cfg(any(test, fuzzing))]
 #[doc(hidden)]
 pub mod hostile;
-mod metadata;
 pub mod node;
 mod rest;
-mod routes;
-mod score_files;
-mod threads;
 
-pub use commands::certs;
-pub use edge::protection;
+pub use leaderboard_app_http::threads::Threads;
 pub use leaderboard_app_state::calendar::Window;
 pub use leaderboard_app_state::encoding::codec::DecodeError;
-pub use threads::Threads;
+
+/// The balancer: one address for the pages and the API, in front of all nodes.
+pub mod balancer {
+    pub use leaderboard_app_balancer::{
+        Balancer, BalancerArgs, BalancerConfig, BalancerError, NodeAddress, NodeAddressError,
+        WritesTo, run,
+    };
+}
+/// Certificates for TLS, as `leaderboard certs` makes them.
+pub mod certs {
+    pub use leaderboard_app_tools::offline::certs::{
+        CertsArgs, CertsError, files, http_files, make,
+    };
+}
+/// Access control of the HTTP port: TLS, API keys, rate limits and CORS.
+pub mod protection {
+    pub use leaderboard_app_http::protection::{
+        Access, CertificateFiles, Network, NetworkError, Origin, OriginError, Protection,
+        ProtectionArgs, RateLimit, RateLimitError,
+    };
+}
 
 // The items of the replicated state that programs may rely on; the rest of that crate may change.
 

@@ -7,19 +7,18 @@ use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use leaderboard_app_http::protection::{Guard, Protection, ProtectionError};
+use leaderboard_app_http::server::Limits;
+use leaderboard_app_http::{recorder, server};
 use leaderboard_app_state::leaderboard::Leaderboard;
 use raft_env::net::Listener;
 use raft_grpc::{Fatal, NodeConfig, NodeId, NodeTask, RaftHandle, RoleKind, StartError};
 use tokio::sync::{Semaphore, oneshot, watch};
 use tokio::task::JoinHandle;
 
-use crate::edge::protection::{Guard, Protection, ProtectionError};
-use crate::edge::recorder;
-use crate::edge::server::{self, Limits};
 use crate::rest::disk_room::DiskRoom;
 use crate::rest::memory::{self, Memory};
-use crate::rest::note;
-use crate::rest::{self, Api, Rest, Streams};
+use crate::rest::{self, Api, Rest, Streams, note};
 
 mod agreement;
 mod args;
@@ -27,10 +26,11 @@ mod handler;
 mod joining;
 mod season_clock;
 
-use crate::rest::erasure::Erasure;
 pub use args::NodeArgs;
-pub(crate) use args::{NODE_HELP, NodeOptions, member, members, node_id};
+pub(crate) use args::{NODE_HELP, NodeOptions};
 use handler::{ClientHandler, Service};
+
+use crate::rest::erasure::Erasure;
 
 /// How many boards clients may create, unless [`Protection::boards_max`] is set.
 const BOARDS_MAX: usize = 20_000;

@@ -13,6 +13,14 @@ use std::time::Duration;
 use ::metrics::Counter;
 use http::header::{ALLOW, AUTHORIZATION, CACHE_CONTROL, CONTENT_TYPE, X_CONTENT_TYPE_OPTIONS};
 use http::{HeaderName, HeaderValue, Method, StatusCode};
+use leaderboard_app_http::body::{Body, Request, Response};
+use leaderboard_app_http::connection::framing::FramingError;
+use leaderboard_app_http::headers::{
+    CONSISTENCY, IDEMPOTENCY_REPLAYED, RAFT_CLUSTER, RAFT_INDEX, RAFT_LEADER, RAFT_NODE, RAFT_TERM,
+    REQUEST_ID,
+};
+use leaderboard_app_http::protection::{Guard, Scope, preflight_answer};
+use leaderboard_app_http::{request_id, routes};
 use leaderboard_app_state::leaderboard::Leaderboard;
 use raft_grpc::{LogPosition, NodeId, RaftHandle};
 use serde::Serialize;
@@ -20,17 +28,8 @@ use tokio::sync::{Semaphore, watch};
 use tokio::time::Instant;
 use tracing::{Instrument as _, debug, debug_span};
 
-use crate::edge::body::{Body, Request, Response};
-use crate::edge::connection::framing::FramingError;
-use crate::edge::headers::{
-    CONSISTENCY, IDEMPOTENCY_REPLAYED, RAFT_CLUSTER, RAFT_INDEX, RAFT_LEADER, RAFT_NODE, RAFT_TERM,
-    REQUEST_ID,
-};
-use crate::edge::protection::{Guard, Scope, preflight_answer};
-use crate::edge::request_id;
 use crate::rest::disk_room::DiskRoom;
 use crate::rest::erasure::Erasure;
-use crate::routes;
 
 mod backup;
 mod boards;
@@ -50,7 +49,6 @@ pub(crate) mod memory;
 mod metrics;
 mod names;
 pub(crate) mod note;
-mod openapi;
 mod operations;
 mod page;
 mod params;
@@ -70,7 +68,6 @@ mod wiring;
 pub(crate) use backup::BACKUPS_MAX;
 pub(crate) use boards::EXPORTS_MAX;
 pub(crate) use events::LISTENERS_MAX;
-pub(crate) use params::whole_number;
 use problem::Problem;
 pub(crate) use stream::Streams;
 use wiring::{Meters, Routes};

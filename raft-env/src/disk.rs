@@ -2,8 +2,8 @@
 
 use std::io;
 
-/// One flat directory of files, used by one process at a time. `raft_wal::FileDisk` is the real one,
-/// `raft_wal::sim::SimDisk` the simulated one.
+/// One flat directory of files, used by one process at a time. `raft_wal::FileDisk` is the real
+/// one, `raft_wal::sim::SimDisk` the simulated one.
 ///
 /// Data and names become durable separately: a file's bytes by [`DiskFile::sync`], its name by
 /// [`Disk::sync_directory`]. Implementations pass on errors as they are, and retry nothing.
@@ -49,21 +49,24 @@ pub trait Disk: Send + Sync {
     /// The errors of the operating system.
     fn remove(&self, name: &str) -> io::Result<()>;
 
-    /// Whether the next start would find this file: its name exists, and still refers to the file
-    /// that this disk wrote to. A deleted or displaced file takes writes and syncs without an
-    /// error, so only this shows that they are lost. The log asks after every sync.
+    /// Detects a deleted or replaced file. True if the next start would find this file: its name
+    /// exists, and still refers to the file that this disk wrote to. A deleted or displaced file
+    /// takes writes and syncs without an error, so only this shows that they are lost. The log asks
+    /// after every sync.
     ///
     /// True if the disk cannot tell, which is the default.
+    #[doc(alias = "exists")]
     fn is_in_place(&self, name: &str) -> bool {
         let _ = name;
         true
     }
 
-    /// Makes all names, and the files that they refer to, durable.
+    /// Directory fsync: makes all names, and the files that they refer to, durable.
     ///
     /// # Errors
     /// The errors of the operating system. After an error, any name changed since the last success
     /// may be durable or not.
+    #[doc(alias = "fsync")]
     fn sync_directory(&self) -> io::Result<()>;
 
     /// Returns an unpredictable number; in a simulation, one from its seed.
@@ -79,6 +82,7 @@ pub trait DiskFile: Send {
     ///
     /// # Errors
     /// The errors of the operating system.
+    #[doc(alias("len", "size"))]
     fn bytes(&self) -> io::Result<u64>;
 
     /// Reads some bytes at this offset and returns how many; 0 at the end of the file.
@@ -93,11 +97,13 @@ pub trait DiskFile: Send {
     /// The errors of the operating system.
     fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<usize>;
 
-    /// Makes everything written so far durable, with the metadata that is needed to read it.
+    /// File fsync: makes everything written so far durable, with the metadata that is needed to
+    /// read it.
     ///
     /// # Errors
     /// The errors of the operating system. After an error, any byte written since the last success
     /// may be durable or not. A second call proves nothing: Linux marks the lost pages clean and
     /// then reports success.
+    #[doc(alias("fsync", "fdatasync"))]
     fn sync(&self) -> io::Result<()>;
 }

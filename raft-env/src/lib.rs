@@ -11,6 +11,8 @@ mod environment;
 pub mod net;
 #[cfg(feature = "tokio")]
 mod network;
+#[cfg(feature = "tokio")]
+pub mod resolver;
 pub mod sync;
 #[cfg(feature = "tokio")]
 pub mod task;

@@ -11,7 +11,8 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
 
-/// The result of an operation of a [`Network`].
+/// A boxed future: the result of an operation of a [`Network`].
+#[doc(alias = "BoxFuture")]
 pub type Pending<T> = Pin<Box<dyn Future<Output = io::Result<T>> + Send>>;
 
 /// A replacement for TCP: a simulated network, a tunnel, pipes within a process.

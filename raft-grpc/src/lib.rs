@@ -74,19 +74,21 @@
 //!
 //! In each turn the driver takes everything that is in the queue, polls the node once and passes
 //! the output on. So batches form without a timer: all requests that arrived during the last turn
-//! share one append, one broadcast and one sync. While the driver works on one turn, the log's
-//! thread syncs the write of an earlier one, the peers' tasks encode, and the apply thread applies.
-//! The driver applies only [quick](StateMachine::is_quick) commands itself.
+//! share one append, one broadcast and one sync. The stages overlap (pipelining): while the driver
+//! works on one turn, the log's thread syncs the write of an earlier one, the peers' tasks encode,
+//! and the apply thread applies. The driver applies only [quick](StateMachine::is_quick) commands
+//! inline.
 //!
-//! An overloaded node refuses new requests ([`NotApplied::Busy`]). Every buffer has a limit, no
-//! request waits for a slow peer, and every caller gets an answer, even when the node stops.
+//! Backpressure: an overloaded node refuses new requests ([`NotApplied::Busy`]). Every buffer has a
+//! limit, no request waits for a slow peer, and every caller gets an answer, even when the node
+//! stops.
 //!
 //! # What the result of a proposal means
 //!
 //! - `Ok`: the command is durable on a majority, and applied here or at the leader.
 //! - [`ProposeError::NotApplied`]: the command was not applied and never will be. A retry is safe.
-//! - [`ProposeError::Unknown`]: the command may have been applied, or may still be. This crate never
-//!   resends a command that may have reached a log; retry only if the command may be applied twice.
+//! - [`ProposeError::Unknown`]: the command may have been applied, or may still be. This crate
+//!   never resends a command that may have reached a log; retry only if it is idempotent.
 //!
 //! # Source map
 //!
@@ -97,7 +99,7 @@
 //! | `inbox.rs`, `inbox/` | the driver's queues, and the requests that wait in them |
 //! | `links/` | connections to the other nodes: outgoing, incoming, handshake, wire format |
 //! | `host.rs`, `groups/` | several Raft groups on one node: routing of messages, scheduling. Irrelevant with a single group |
-//! | `orders/` | operator requests: members, leadership, snapshots; `requests/orders.rs` forwards them to the leader |
+//! | `admin/` | admin requests: members, leadership, snapshots; `requests/admin.rs` forwards them |
 //! | `security/` | TLS certificates and their rotation |
 //! | `status.rs`, `telemetry/`, `trail.rs` | status, events, metrics, and log lines that trace a command |
 //! | `clock.rs`, `cluster_time.rs`, `queue.rs`, `closing.rs`, `missing_log.rs`, `saved_state.rs`, `state_lock.rs` | small parts that the others share |
@@ -151,7 +153,6 @@ pub use inbox::QueueDepths;
 pub use inbox::pending::Applied;
 pub use io::NodeIo;
 pub use links::peer::PeerLink;
-pub use links::resolver::Resolver;
 pub use local::LocalCluster;
 pub use missing_log::MissingLog;
 pub use node::{NodeTask, start, start_on, start_with};
@@ -161,6 +162,7 @@ pub use raft_core::{
     Membership, NodeId, NodeIdError, PeerPace, PeerStatus, RoleKind, SnapshotId, Status, Term,
     Timestamp, TransferRefusal, VoteRefusal,
 };
+pub use raft_env::resolver::Resolver;
 pub use raft_env::{Disk, DiskFile, net};
 pub use raft_state_machine::{
     AppliedEntry, Capture, NoRoom, RESPONSE_BYTES_MAX, RestoreError, StateMachine, SyncState,

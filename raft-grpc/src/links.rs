@@ -11,7 +11,6 @@ pub(crate) mod peer;
 pub(crate) mod port;
 pub(crate) mod probe;
 pub(crate) mod receipts;
-pub(crate) mod resolver;
 pub(crate) mod service;
 pub(crate) mod throttle;
 pub(crate) mod transport;

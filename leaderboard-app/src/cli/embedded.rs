@@ -4,10 +4,10 @@ use std::cell::RefCell;
 use std::ffi::OsString;
 
 use clap::{CommandFactory as _, FromArgMatches as _};
+use leaderboard_app_tools::exit::{BAD_USAGE, Failure};
+use leaderboard_app_tools::output::console;
 
 use super::{Cli, Command, obey, parse_with, variables};
-use crate::commands::console;
-use crate::exit::{BAD_USAGE, Failure};
 
 /// How an embedded command has ended.
 #[derive(Clone, Debug)]
@@ -68,15 +68,9 @@ fn definition() -> clap::Command {
 }
 
 const fn can_be_embedded(command: &Command) -> bool {
-    !matches!(
-        command,
-        Command::Cluster(_)
-            | Command::Import(_)
-            | Command::Bench(_)
-            | Command::Log(_)
-            | Command::Certs(_)
-            | Command::Key(_)
-            | Command::Completions(_)
-            | Command::Man(_)
-    )
+    match command {
+        Command::Node(_) | Command::Balancer(_) => true,
+        Command::Client(command) => command.can_be_embedded(),
+        _ => false,
+    }
 }

@@ -197,7 +197,7 @@ fn operators_say_what_they_want_and_where() {
     let file = file("[members]\nendpoints = ['a:1', 'b:2']\ntimeout = '1s'\n");
     let path = file.path().display();
     let cli = parse_words(&format!("leaderboard members list --config {path}")).unwrap();
-    let Command::Members(args) = cli.command else { panic!("asked for members") };
+    let Command::Client(args) = cli.command else { panic!("asked for members") };
     assert!(format!("{args:?}").contains("timeout: 1s"), "{args:?}");
     for words in ["status", "members list", "members add", "members remove", "transfer", "snapshot"]
     {

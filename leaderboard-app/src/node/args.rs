@@ -1,19 +1,18 @@
 //! Options of `leaderboard node`, and the settings that they result in.
 
-use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use http::uri::Authority;
+use leaderboard_app_http::byte_size::parse_bytes;
+use leaderboard_app_http::duration::parse_duration;
+use leaderboard_app_http::protection::ProtectionArgs;
+use leaderboard_app_http::threads::Threads;
+use leaderboard_app_tools::peers::{HOST_PORT, member, members, node_id, reachable};
 use raft_grpc::{NodeConfig, NodeId, PeerSecurity, TlsFiles};
 
 use super::{NodeError, NodeSettings};
-use crate::Threads;
-use crate::edge::byte_size::parse_bytes;
-use crate::edge::duration::parse_duration;
-use crate::edge::protection::ProtectionArgs;
 
 pub(crate) const NODE_HELP: &str = "\
 Examples:
@@ -260,8 +259,8 @@ const FOUNDING_PATIENCE: Duration = Duration::from_secs(30);
 impl NodeArgs {
     /// Checks the options against each other and resolves the names of hosts.
     pub(super) async fn into_settings(self) -> Result<NodeSettings, NodeError> {
-        let peers = members("--peers", self.peers)?;
-        let http_peers = members("--http-peers", self.http_peers)?;
+        let peers = members("--peers", self.peers).map_err(NodeError::Usage)?;
+        let http_peers = members("--http-peers", self.http_peers).map_err(NodeError::Usage)?;
         if !self.join && !peers.contains_key(&self.id) {
             return Err(NodeError::Usage(format!(
                 "--peers does not name this node: add {}={} to it, or --join if the cluster exists \
@@ -365,19 +364,6 @@ fn security(
     }
 }
 
-pub(crate) fn members(
-    option: &str,
-    list: Vec<(NodeId, String)>,
-) -> Result<BTreeMap<NodeId, String>, NodeError> {
-    let mut members = BTreeMap::new();
-    for (id, address) in list {
-        if members.insert(id, address).is_some() {
-            return Err(NodeError::Usage(format!("{option} names node {} twice", id.get())));
-        }
-    }
-    Ok(members)
-}
-
 async fn resolve(address: &str) -> Result<SocketAddr, NodeError> {
     let failed = |source| NodeError::Listen { address: address.to_owned(), source };
     if let Ok(address) = address.parse() {
@@ -393,11 +379,6 @@ async fn resolve(address: &str) -> Result<SocketAddr, NodeError> {
     Ok(first)
 }
 
-pub(crate) fn node_id(text: &str) -> Result<NodeId, String> {
-    let id = text.parse().ok().and_then(NodeId::new);
-    id.ok_or_else(|| "a node's id is a whole number from 1".to_owned())
-}
-
 /// Checks the form `host:port` of an address to listen on. The host is resolved later, when the network is available.
 fn host_port(text: &str) -> Result<String, String> {
     let parts = text.rsplit_once(':');
@@ -411,25 +392,6 @@ fn host_port(text: &str) -> Result<String, String> {
         }
         _ => Err(HOST_PORT.to_owned()),
     }
-}
-
-/// Checks the address of a node that others connect to.
-fn reachable(text: &str) -> Result<String, String> {
-    let is_name = |name: Authority| {
-        !name.host().is_empty() && !text.contains('@') && name.port_u16().is_some()
-    };
-    let is_address = text.parse::<SocketAddr>().is_ok() || text.parse().is_ok_and(is_name);
-    is_address.then(|| text.to_owned()).ok_or_else(|| HOST_PORT.to_owned())
-}
-
-const HOST_PORT: &str = "an address is HOST:PORT, as in 127.0.0.1:8081 or [::1]:8081";
-
-pub(crate) fn member(text: &str) -> Result<(NodeId, String), String> {
-    let (id, address) = text
-        .trim()
-        .split_once('=')
-        .ok_or_else(|| "a member is ID=HOST:PORT, as in 1=127.0.0.1:7081".to_owned())?;
-    Ok((node_id(id)?, reachable(address)?))
 }
 
 fn size(text: &str) -> Result<u64, String> {

@@ -6,17 +6,17 @@ use std::time::Duration;
 
 use http::{Request, Response};
 use hyper::body::Incoming;
+use leaderboard_app_http::body::Body;
+use leaderboard_app_http::connection::exchange::Watched;
+use leaderboard_app_http::connection::framing::FramingError;
+use leaderboard_app_http::connection::slots::Busy;
+use leaderboard_app_http::mux::{TrunkServer, wants_trunk};
+use leaderboard_app_http::protection::Guard;
+use leaderboard_app_http::server::Handler;
 use raft_grpc::NodeId;
 use tokio::sync::{SetOnce, watch};
 use tokio::time::timeout;
 
-use crate::edge::body::Body;
-use crate::edge::connection::exchange::Watched;
-use crate::edge::connection::framing::FramingError;
-use crate::edge::connection::slots::Busy;
-use crate::edge::protection::Guard;
-use crate::edge::server::Handler;
-use crate::edge::trunk::{TrunkServer, wants_trunk};
 use crate::rest::{Rest, starting};
 
 /// How long a request waits for a node that starts, so that clients do not notice a quick start.

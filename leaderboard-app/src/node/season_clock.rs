@@ -6,14 +6,13 @@
 use std::sync::Once;
 use std::time::Duration;
 
+use leaderboard_app_http::duration::in_words;
 use leaderboard_app_state::board_time::AHEAD_MAX;
 use leaderboard_app_state::leaderboard::Leaderboard;
 use leaderboard_app_state::log::change::Change;
 use metrics::Gauge;
 use raft_grpc::{Consistency, RaftHandle, RoleKind};
 use tokio::sync::watch;
-
-use crate::edge::duration::in_words;
 
 /// How late a season may end if nobody submits scores.
 const PATIENCE: Duration = Duration::from_millis(500);

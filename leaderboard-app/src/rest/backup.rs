@@ -5,6 +5,10 @@ use std::time::SystemTime;
 
 use http::HeaderValue;
 use http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
+use leaderboard_app_http::body::{Request, Response};
+use leaderboard_app_http::headers::CONSISTENCY;
+use leaderboard_app_http::openapi::Document;
+use leaderboard_app_http::routes;
 use leaderboard_app_state::backup::{self, Head};
 use leaderboard_app_state::leaderboard::Leaderboard;
 use leaderboard_app_state::snapshot::Captured;
@@ -12,14 +16,10 @@ use raft_grpc::{LogPosition, MissingLog, RaftHandle, StateMachine as _, Timestam
 
 use super::download::Slot;
 use super::freshness::{self, Freshness};
-use super::openapi::Document;
 use super::params::Params;
 use super::problem::{Code, Problem};
 use super::request::Deadline;
 use super::{Api, reflects};
-use crate::edge::body::{Request, Response};
-use crate::edge::headers::CONSISTENCY;
-use crate::routes;
 
 /// Maximum number of backups at once: each keeps its version of the state until it is sent.
 pub(crate) const BACKUPS_MAX: usize = 2;

@@ -8,6 +8,9 @@ use std::sync::Arc;
 
 use http::header::IF_NONE_MATCH;
 use http::{HeaderMap, StatusCode};
+use leaderboard_app_http::body::{Request, Response};
+use leaderboard_app_http::openapi::Document;
+use leaderboard_app_http::routes;
 use leaderboard_app_state::board::{Board, Season, SeasonKind};
 use leaderboard_app_state::calendar::Window;
 use leaderboard_app_state::leaderboard::Leaderboard;
@@ -22,14 +25,11 @@ use serde::Serialize;
 use serde_json::json;
 
 use super::freshness::PARAMETER;
-use super::openapi::Document;
 use super::params::Params;
 use super::problem::{Code, Problem};
 use super::reading::Reading;
 use super::wiring::Routes;
 use super::{Api, json, names, path};
-use crate::edge::body::{Request, Response};
-use crate::routes;
 
 mod corrections;
 mod distribution;
@@ -44,7 +44,6 @@ mod writing;
 
 pub(crate) use export::EXPORTS_MAX;
 pub(super) use view::describe_season;
-
 use writing::Writing;
 
 /// Maximum and default number of boards on a page.

@@ -5,6 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use http::StatusCode;
+use leaderboard_app_http::body::{Request, Response};
+use leaderboard_app_http::build_info::Build;
+use leaderboard_app_http::openapi::Document;
+use leaderboard_app_http::routes;
 use leaderboard_app_state::agreement::Difference;
 use raft_grpc::{
     Consistency, Joining, LogIndex, LogPosition, LogStatus, MissingLog, NodeId, NodeStatus,
@@ -14,19 +18,15 @@ use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use super::openapi::Document;
 use super::operations::refuse_if_stopping;
 use super::params::Params;
 use super::problem::{Code, Problem};
 use super::request::Deadline;
 use super::summary::Summary;
 use super::{Api, events, json};
-use crate::build_info::Build;
-use crate::edge::body::{Request, Response};
 use crate::rest::disk_room::Room;
 use crate::rest::memory::Usage;
 use crate::rest::note;
-use crate::routes;
 
 /// How long `/readyz` waits for a leader to confirm a read, unless the request says less.
 const READY_TIMEOUT: Duration = Duration::from_secs(1);

@@ -3,12 +3,14 @@
 //! A write or a linearizable read is served only for a caller that is sure of this node's cluster.
 
 use http::Method;
+use leaderboard_app_http::body::Request;
+use leaderboard_app_http::headers::{
+    CONSISTENCY, RAFT_CLUSTER, UNCONFIRMED_SUFFIX, UNKNOWN_CLUSTER,
+};
+use leaderboard_app_http::routes;
 
 use super::Api;
 use super::problem::{Code, Problem};
-use crate::edge::body::Request;
-use crate::edge::headers::{CONSISTENCY, RAFT_CLUSTER, UNCONFIRMED_SUFFIX, UNKNOWN_CLUSTER};
-use crate::routes;
 
 /// Refuses a request that names a cluster, unless it is this node's.
 pub(super) fn check(api: &Api, request: &Request, path: &routes::Path) -> Result<(), Problem> {

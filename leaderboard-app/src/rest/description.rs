@@ -4,12 +4,17 @@
 
 use std::sync::LazyLock;
 
-use super::openapi::Document;
+use leaderboard_app_http::openapi::Document;
+use leaderboard_app_http::routes;
+
 use super::wiring::Routes;
 use super::{
     backup, boards, cluster, events, metrics, operations, page, rankings, reset_time, stream, votes,
 };
-use crate::routes;
+
+const _: () = assert!(
+    leaderboard_app_http::openapi::NAME_BYTES_MAX == leaderboard_app_state::types::NAME_BYTES_MAX
+);
 
 /// The whole description, as JSON.
 static DOCUMENT: LazyLock<Vec<u8>> =
@@ -44,10 +49,10 @@ fn whole() -> Document {
 
 #[cfg(test)]
 mod tests {
+    use leaderboard_app_http::routes::Route;
     use serde_json::Value;
 
     use super::*;
-    use crate::routes::Route;
 
     #[test]
     fn every_route_is_described() {

@@ -7,12 +7,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::stream;
+use leaderboard_app_http::body::Body;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use tokio::time::{Instant, timeout_at};
 
 use super::Api;
 use super::problem::{Code, Problem};
-use crate::edge::body::Body;
 
 /// A download may take this long, and a second more for each [`BYTES_PER_SECOND_MIN`].
 const GRACE: Duration = Duration::from_secs(60);

@@ -10,6 +10,9 @@ use futures_util::stream::{self, StreamExt as _};
 use http::header::CONTENT_TYPE;
 use http::{HeaderMap, HeaderValue};
 use http_body_util::BodyExt as _;
+use leaderboard_app_http::body::{Body, Request, Response};
+use leaderboard_app_http::openapi::Document;
+use leaderboard_app_http::routes;
 use metrics::Gauge;
 use raft_core::VoteRefusal;
 use raft_grpc::{Event, NodeEvent, NodeId, SnapshotId};
@@ -18,11 +21,8 @@ use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tokio::time::timeout;
 
 use super::Api;
-use super::openapi::Document;
 use super::params::Params;
 use super::problem::{Code, Problem};
-use crate::edge::body::{Body, Request, Response};
-use crate::routes;
 
 /// The media type of server-sent events.
 pub(super) const EVENTS: HeaderValue = HeaderValue::from_static("text/event-stream");

@@ -1,6 +1,7 @@
 //! Read consistency: waits until this node is as fresh as requested. See `docs/freshness.md`.
 
 use http::HeaderMap;
+use leaderboard_app_http::headers::{CONSISTENCY, RAFT_MIN_INDEX};
 use leaderboard_app_state::leaderboard::Leaderboard;
 use raft_grpc::{Consistency, LogIndex, LogPosition, ReadGuard, RoleKind};
 
@@ -9,7 +10,6 @@ use super::level::Level;
 use super::params::Params;
 use super::problem::{Code, Problem};
 use super::request::{Deadline, single};
-use crate::edge::headers::{CONSISTENCY, RAFT_MIN_INDEX};
 
 /// The parameter that names a level; all reads of boards allow it.
 pub(crate) const PARAMETER: &str = "consistency";

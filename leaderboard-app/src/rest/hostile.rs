@@ -4,13 +4,13 @@ use std::cell::Cell;
 use std::time::Duration;
 
 use hyper::body::Incoming;
+use leaderboard_app_http::body::{Body, Request, Response};
+use leaderboard_app_http::connection::framing::FramingError;
 use leaderboard_app_state::log::command::{AddVote, Command};
 use leaderboard_app_state::types::{Player, Score};
 
 use super::problem::Problem;
 use super::{json, operations, rankings, votes};
-use crate::edge::body::{Body, Request, Response};
-use crate::edge::connection::framing::FramingError;
 
 const TIMEOUT: Duration = Duration::from_millis(50);
 

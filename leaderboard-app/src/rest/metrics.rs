@@ -4,16 +4,15 @@ use std::sync::Arc;
 
 use http::HeaderValue;
 use http::header::CONTENT_TYPE;
+use leaderboard_app_http::body::{Body, Request, Response};
+use leaderboard_app_http::openapi::Document;
+use leaderboard_app_http::{recorder, routes};
 use leaderboard_app_state::leaderboard::Leaderboard;
 use raft_grpc::Consistency;
 
-use super::openapi::Document;
 use super::params::Params;
 use super::problem::Problem;
 use super::{Api, summary};
-use crate::edge::body::{Body, Request, Response};
-use crate::edge::recorder;
-use crate::routes;
 
 /// Maximum number of boards whose players are counted in the metrics, the first ones by name: every
 /// name is a separate series.

@@ -10,21 +10,20 @@ use std::time::Duration;
 
 use http::header::HOST;
 use http::{HeaderMap, Method, StatusCode};
+use leaderboard_app_http::address::NodeAddress;
+use leaderboard_app_http::body::{Request, Response};
+use leaderboard_app_http::openapi::Document;
+use leaderboard_app_http::{protection, routes};
 use raft_grpc::{ChangeRefusal, LogIndex, NodeId, NotApplied, OrderError, TransferRefusal};
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use super::openapi::Document;
 use super::params::Params;
 use super::problem::{Code, Problem, sentence};
 use super::request::{self, Deadline, Media};
 use super::{Api, json, path};
-use crate::edge::address::NodeAddress;
-use crate::edge::body::{Request, Response};
-use crate::edge::protection;
 use crate::rest::note;
-use crate::routes;
 
 /// Maximum bytes of an HTTP address, which is part of a note.
 const HTTP_BYTES_MAX: usize = 200;

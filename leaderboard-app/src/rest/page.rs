@@ -3,12 +3,12 @@
 use bytes::Bytes;
 use http::header::{CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE, ETAG, REFERRER_POLICY};
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
+use leaderboard_app_http::body::{Body, Request, Response};
+use leaderboard_app_http::openapi::Document;
 use xxhash_rust::xxh3::xxh3_128;
 
-use super::openapi::Document;
 use super::tags::{self, IfNoneMatch};
 use super::wiring::Routes;
-use crate::edge::body::{Body, Request, Response};
 use crate::files::{FILES, HTML, MARKDOWN};
 
 /// The content security policy: only our own files, no inline code, no frames.

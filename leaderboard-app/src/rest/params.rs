@@ -17,10 +17,8 @@ use serde_json::value::RawValue;
 use super::problem::{Code, Problem};
 
 mod nested;
-mod number;
 
-use number::NotWhole;
-pub(crate) use number::whole as whole_number;
+use leaderboard_app_http::integer::{self, NotWhole};
 
 /// The parameters of a request, out of those that it may have.
 #[derive(Debug)]
@@ -215,9 +213,9 @@ impl Params {
     ) -> Result<Option<i64>, Problem> {
         let Some(given) = self.take(name) else { return Ok(None) };
         let number = match &given {
-            Value::Number(text) => whole_number(text),
+            Value::Number(text) => integer::whole(text),
             // In a query or a form, people write it: a point may separate thousands there.
-            Value::Text(text) if !text.contains(['.', 'e', 'E']) => whole_number(text),
+            Value::Text(text) if !text.contains(['.', 'e', 'E']) => integer::whole(text),
             _ => Err(NotWhole::NoNumber),
         };
         let number = match number {

@@ -4,13 +4,13 @@
 //! name may be in the query instead: `players/-?player=..`.
 
 use http::Uri;
+use leaderboard_app_http::body::Request;
+use leaderboard_app_http::routes;
 use leaderboard_app_state::types::{BoardId, NameError, Player};
 use percent_encoding::percent_decode_str;
 
 use super::params::Params;
 use super::problem::{Code, Problem};
-use crate::edge::body::Request;
-use crate::routes;
 
 /// The segment `{board}` of a path.
 pub(crate) fn board(request: &Request) -> Result<BoardId, Problem> {

@@ -1,15 +1,15 @@
 //! Problems: refusals of a node, caused by Raft, by the state, or by a check before both.
 
 use http::HeaderValue;
+use leaderboard_app_http::body::Response;
+use leaderboard_app_http::connection::framing::FramingError;
+use leaderboard_app_http::headers::{CONSISTENCY, IDEMPOTENCY_RECORDED};
+use leaderboard_app_http::problem;
+pub(crate) use leaderboard_app_http::problem::{Code, Outcome, Retry};
+use leaderboard_app_http::protection::Denied;
 use raft_grpc::{LogPosition, NodeId, NotApplied, ProposeError, ReadError};
 
 use super::level::Level;
-use crate::edge::body::Response;
-use crate::edge::connection::framing::FramingError;
-use crate::edge::headers::{CONSISTENCY, IDEMPOTENCY_RECORDED};
-use crate::edge::problem;
-pub(crate) use crate::edge::problem::{Code, Outcome, Retry};
-use crate::edge::protection::Denied;
 
 /// An error response for a client.
 #[derive(Clone, Debug)]
@@ -173,7 +173,10 @@ impl Problem {
     }
 
     /// The reply to a write cannot be decoded. The write was applied all the same.
-    pub(crate) fn unreadable_reply(error: crate::DecodeError, has_key: bool) -> Self {
+    pub(crate) fn unreadable_reply(
+        error: leaderboard_app_state::encoding::codec::DecodeError,
+        has_key: bool,
+    ) -> Self {
         let why = format!("This node does not understand the leader's answer ({error})");
         Self::unknown(Code::Internal, &why, has_key)
     }

@@ -5,6 +5,9 @@ use std::time::Duration;
 
 use http::header::LINK;
 use http::{HeaderValue, StatusCode};
+use leaderboard_app_http::body::{Request, Response};
+use leaderboard_app_http::openapi::Document;
+use leaderboard_app_http::routes;
 use leaderboard_app_state::board::Board;
 use leaderboard_app_state::ranking::standings::{Place, Row};
 use leaderboard_app_state::types::{BoardId, Player};
@@ -15,14 +18,11 @@ use serde_json::json;
 
 use super::cursor::Cursor;
 use super::freshness::PARAMETER;
-use super::openapi::Document;
 use super::params::Params;
 use super::problem::{Code, Problem};
 use super::reading::Reading;
 use super::votes::player_of;
 use super::{Api, cursor, json, names};
-use crate::edge::body::{Request, Response};
-use crate::routes;
 
 /// Maximum number of rows in a reply, and the default for `/player_rankings`.
 const ROWS_MAX: i64 = 1000;

@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use http::header::{CACHE_CONTROL, ETAG};
 use http::{HeaderValue, StatusCode};
+use leaderboard_app_http::body::{Body, Request, Response};
+use leaderboard_app_http::headers::CONSISTENCY;
 use leaderboard_app_state::board::Board;
 use leaderboard_app_state::leaderboard::Leaderboard;
 use leaderboard_app_state::types::BoardId;
@@ -16,8 +18,6 @@ use super::problem::{Code, Problem};
 use super::request::Deadline;
 use super::tags::{self, IfNoneMatch};
 use super::{Api, reflects};
-use crate::edge::body::{Body, Request, Response};
-use crate::edge::headers::CONSISTENCY;
 
 /// The options that all reads have in common.
 #[derive(Debug)]

@@ -6,13 +6,13 @@ use bytes::Bytes;
 use http::header::{CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE};
 use http::{HeaderMap, HeaderName};
 use http_body_util::{BodyExt as _, LengthLimitError, Limited};
+use leaderboard_app_http::body::Body;
+use leaderboard_app_http::duration::parse_request_timeout;
+use leaderboard_app_http::headers::{IDEMPOTENCY_KEY, REQUEST_TIMEOUT};
 use leaderboard_app_state::idempotency::IdempotencyKey;
 use tokio::time::Instant;
 
 use super::problem::{Code, Problem};
-use crate::edge::body::Body;
-use crate::edge::duration::parse_request_timeout;
-use crate::edge::headers::{IDEMPOTENCY_KEY, REQUEST_TIMEOUT};
 
 /// Maximum bytes of a body.
 const BODY_BYTES_MAX: usize = 1 << 20;

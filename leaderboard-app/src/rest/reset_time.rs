@@ -4,18 +4,18 @@
 use std::sync::Arc;
 
 use http::StatusCode;
+use leaderboard_app_http::body::{Request, Response};
+use leaderboard_app_http::openapi::Document;
+use leaderboard_app_http::routes;
 use leaderboard_app_state::board_time::AHEAD_MAX;
 use leaderboard_app_state::log::change::Change;
 use raft_grpc::{Consistency, RoleKind};
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use super::openapi::Document;
 use super::operations::{read, refuse_if_stopping};
 use super::problem::{Code, Problem};
 use super::{Api, json};
-use crate::edge::body::{Request, Response};
-use crate::routes;
 
 #[derive(Serialize, JsonSchema)]
 #[schemars(rename = "ResetTime")]

@@ -2,16 +2,15 @@
 
 use http::header::{CACHE_CONTROL, X_CONTENT_TYPE_OPTIONS};
 use http::{HeaderValue, Method, Request};
+use leaderboard_app_http::body::Response;
+use leaderboard_app_http::connection::framing::FramingError;
+use leaderboard_app_http::headers::{RAFT_NODE, REQUEST_ID};
+use leaderboard_app_http::protection::{Guard, preflight_answer};
+use leaderboard_app_http::{request_id, routes};
 use raft_grpc::NodeId;
 
 use super::cluster::alive;
 use super::problem::{Code, Problem};
-use crate::edge::body::Response;
-use crate::edge::connection::framing::FramingError;
-use crate::edge::headers::{RAFT_NODE, REQUEST_ID};
-use crate::edge::protection::{Guard, preflight_answer};
-use crate::edge::request_id;
-use crate::routes;
 
 /// Answers `/livez`, and refuses all else without effect. It asks for no key, because `/readyz`
 /// tells everybody as much.

@@ -10,25 +10,24 @@ use std::time::Duration;
 
 use http::header::CONTENT_TYPE;
 use http::{HeaderMap, HeaderName, HeaderValue};
+use leaderboard_app_http::body::{Request, Response};
+use leaderboard_app_http::headers::{RAFT_INDEX, RAFT_TERM};
+use leaderboard_app_http::openapi::Document;
+use leaderboard_app_http::routes;
 use leaderboard_app_state::leaderboard::Leaderboard;
 use leaderboard_app_state::types::BoardId;
 use raft_grpc::{Consistency, LogIndex, LogPosition, RaftHandle};
 use serde_json::json;
 use tokio::time::timeout;
 
-use super::Api;
 use super::boards::describe_season;
 use super::events::{EVENTS, Listener};
 use super::freshness::least_index;
 use super::level::Level;
-use super::openapi::Document;
 use super::params::Params;
-use super::path;
 use super::problem::{Code, Problem};
 use super::request::Deadline;
-use crate::edge::body::{Request, Response};
-use crate::edge::headers::{RAFT_INDEX, RAFT_TERM};
-use crate::routes;
+use super::{Api, path};
 
 mod delta;
 mod feed;

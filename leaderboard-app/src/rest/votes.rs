@@ -5,6 +5,9 @@ use std::time::Duration;
 
 use http::StatusCode;
 use http::header::IF_MATCH;
+use leaderboard_app_http::body::{Request, Response};
+use leaderboard_app_http::openapi::Document;
+use leaderboard_app_http::routes;
 use leaderboard_app_state::board::Submission;
 use leaderboard_app_state::idempotency::{Idempotency, IdempotencyKey};
 use leaderboard_app_state::log::change::Change;
@@ -16,13 +19,10 @@ use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::json;
 
-use super::openapi::Document;
 use super::params::Params;
 use super::problem::{Code, Problem};
 use super::request::{self, Deadline, Media};
 use super::{Api, json, mark_replayed, memory, names, reflects};
-use crate::edge::body::{Request, Response};
-use crate::routes;
 
 /// The score of a vote that sets none.
 const DEFAULT_SCORE: i64 = 1;

@@ -1,4 +1,4 @@
-//! Connects handlers to the [table of routes](crate::routes), and measures the requests to each
+//! Connects handlers to the [table of routes](leaderboard_app_http::routes), and measures the requests to each
 //! path.
 
 use std::future::ready;
@@ -8,12 +8,13 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use http::header::CONTENT_LENGTH;
 use http::{HeaderValue, Method, StatusCode};
+use leaderboard_app_http::body::{Body, Request, Response};
+use leaderboard_app_http::routes;
+use leaderboard_app_http::routes::{Path, Route};
 use metrics::{Histogram, Unit};
 
 use super::Api;
 use super::problem::{Code, Problem};
-use crate::edge::body::{Body, Request, Response};
-use crate::routes::{self, Path, Route};
 
 type Handler =
     Box<dyn Fn(Arc<Api>, Request) -> BoxFuture<'static, Result<Response, Problem>> + Send + Sync>;
@@ -134,8 +135,8 @@ mod tests {
     #[test]
     fn nodes_answer_the_whole_table() {
         let served = crate::rest::routes().0;
-        for route in crate::routes::all() {
-            let path = crate::routes::find(route.pattern);
+        for route in leaderboard_app_http::routes::all() {
+            let path = leaderboard_app_http::routes::find(route.pattern);
             let handlers = served[path.number].iter().filter(|(it, _)| *it == route.method);
             assert_eq!((path.pattern, handlers.count()), (route.pattern, 1), "{route:?}");
         }

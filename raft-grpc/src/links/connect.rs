@@ -194,9 +194,9 @@ pub(crate) async fn in_time<T>(
     greeting.unwrap_or(Err(LinkError::Silent))
 }
 
-/// Pauses between connection attempts: 20 ms at first, doubled each time, at most a second. Each
-/// pause has a random length between half and all of that, so that peers that lost their
-/// connections together do not reconnect together.
+/// Exponential backoff with jitter between connection attempts: 20 ms at first, doubled each time,
+/// at most a second. Each pause has a random length between half and all of that, so that peers
+/// that lost their connections together do not reconnect together.
 #[derive(Debug)]
 pub(crate) struct Backoff {
     pause: Duration,
@@ -254,7 +254,7 @@ impl PeerExit {
 }
 
 /// Logs the state of a link: each loss and each recovery once, not each attempt. A new reason is
-/// logged again, because a node that was down may return as a stranger.
+/// logged again, because a node that was down may return as a non-member.
 #[derive(Debug)]
 pub(crate) struct LinkReport {
     pub(crate) node: NodeId,
@@ -345,7 +345,7 @@ mod tests {
     async fn connect_without_an_answer_of_dns_names_dns() {
         let mut identity = crate::hostile::identity_of("c", 1, &[1, 2], 0);
         identity.resolver =
-            crate::Resolver::with_lookup(CONNECT_TIMEOUT, |_| std::future::pending());
+            raft_env::resolver::Resolver::with_lookup(CONNECT_TIMEOUT, |_| std::future::pending());
         let peer = NodeId::new(2).unwrap();
         let error = connect_to(&identity, peer, "n2.test:1", KEEPALIVE_TIMEOUT).await.unwrap_err();
         assert_eq!(error.to_string(), "DNS is slow to resolve n2.test");

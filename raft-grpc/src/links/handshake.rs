@@ -1,4 +1,4 @@
-//! The handshake on every stream: both nodes check each other's identity. A stranger is refused
+//! The handshake on every stream: both nodes check each other's identity. A non-member is refused
 //! before anything that it sends can change any state.
 
 use std::collections::BTreeMap;
@@ -11,11 +11,11 @@ use raft_core::{
 };
 use raft_env::net::Network;
 use raft_env::random;
+use raft_env::resolver::Resolver;
 use tokio::sync::watch;
 
 use crate::links::address_book::AddressBook;
 use crate::links::convert::{incarnation, incarnation_to_wire, node};
-use crate::links::resolver::Resolver;
 use crate::links::wire;
 use crate::security::{CertificateNames, Security};
 
@@ -299,8 +299,8 @@ impl Identity {
         self.book.get(id).and_then(|contact| contact.directory)
     }
 
-    /// Records the addresses and the data directory of an accepted node, and the groups in which
-    /// it has this node, an empty founder, as a learner.
+    /// Records the addresses and the directory id of an accepted node. If it has this node as a
+    /// learner of a group that was to bootstrap here, marks that group as joined.
     fn learn_from(&self, Peer { greeting, .. }: &Peer, members: Vec<wire::Member>) {
         self.book.merge_greeting(greeting.from, members);
         let mut admission = self.admission();

@@ -13,6 +13,7 @@ use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioIo;
 use raft_core::NodeId;
 use raft_env::net::{Network, Stream, connect_any};
+use raft_env::resolver::Resolver;
 use rustls::PeerIncompatible;
 use rustls::pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
@@ -20,7 +21,6 @@ use tokio_rustls::{TlsAcceptor, TlsConnector, TlsStream};
 use tonic::transport::Uri;
 use tower_service::Service;
 
-use crate::links::resolver::Resolver;
 use crate::security::{CertificateNames, Credentials, Security};
 
 /// The time limit for the TLS handshake of an accepted connection.

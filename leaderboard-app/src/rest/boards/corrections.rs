@@ -4,6 +4,9 @@ use std::num::NonZeroU64;
 use std::sync::Arc;
 
 use http::StatusCode;
+use leaderboard_app_http::body::{Request, Response};
+use leaderboard_app_http::openapi::Document;
+use leaderboard_app_http::routes;
 use leaderboard_app_state::log::change::Change;
 use leaderboard_app_state::reply::{Outcome, Refusal};
 use leaderboard_app_state::types::{BoardId, Score};
@@ -15,12 +18,9 @@ use serde_json::json;
 use super::scores::{Receipt, Sent};
 use super::view::{ALL, describe_season};
 use super::writing::{Veto, Writing};
-use crate::edge::body::{Request, Response};
-use crate::rest::openapi::Document;
 use crate::rest::problem::{Code, Problem};
 use crate::rest::request::Deadline;
 use crate::rest::{Api, names, path};
-use crate::routes;
 
 /// `PUT /v1/boards/{board}/players/{player}`: sets the player's score in one ranking.
 pub(super) async fn set_score(api: Arc<Api>, mut request: Request) -> Result<Response, Problem> {

@@ -3,6 +3,9 @@
 use std::sync::Arc;
 
 use http::StatusCode;
+use leaderboard_app_http::body::{Request, Response};
+use leaderboard_app_http::openapi::Document;
+use leaderboard_app_http::routes;
 use leaderboard_app_state::ranking::standings::Scores;
 use leaderboard_app_state::rules::Order;
 use leaderboard_app_state::types::Score;
@@ -11,13 +14,10 @@ use serde::Serialize;
 use serde_json::json;
 
 use super::view::{Head, Looking, View, describe_season};
-use crate::edge::body::{Request, Response};
 use crate::rest::freshness::PARAMETER;
-use crate::rest::openapi::Document;
 use crate::rest::params::Params;
 use crate::rest::problem::Problem;
 use crate::rest::{Api, json, path};
-use crate::routes;
 
 /// The default and the maximum number of buckets.
 const BUCKETS: i64 = 10;

@@ -6,20 +6,20 @@ use std::sync::Arc;
 use clap::ValueEnum;
 use http::HeaderValue;
 use http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
+use leaderboard_app_http::body::{Request, Response};
+use leaderboard_app_http::openapi::Document;
+use leaderboard_app_http::routes;
+use leaderboard_app_score_files::{Format, Writer};
 use leaderboard_app_state::ranking::standings::Lines;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::json;
 
 use super::view::{Looking, View, describe_season};
-use crate::edge::body::{Request, Response};
 use crate::rest::download::Slot;
 use crate::rest::freshness::PARAMETER;
-use crate::rest::openapi::Document;
 use crate::rest::params::Params;
 use crate::rest::problem::{Code, Problem};
 use crate::rest::{Api, path};
-use crate::routes;
-use crate::score_files::{Format, Writer};
 
 /// Maximum number of exports at once: each keeps its version of the ranking until it is sent.
 pub(crate) const EXPORTS_MAX: usize = 8;

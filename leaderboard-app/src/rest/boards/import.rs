@@ -4,6 +4,10 @@ use std::sync::Arc;
 
 use http::header::{CONTENT_ENCODING, CONTENT_TYPE};
 use http::{HeaderMap, StatusCode};
+use leaderboard_app_http::body::{Request, Response};
+use leaderboard_app_http::openapi::Document;
+use leaderboard_app_http::routes;
+use leaderboard_app_score_files::{BadRow, Fault, Hints, Reader, Row, metadata};
 use leaderboard_app_state::board::Submission;
 use leaderboard_app_state::log::change::{Change, SCORES_MAX};
 use leaderboard_app_state::reply::Outcome;
@@ -17,14 +21,10 @@ use tokio::task::yield_now;
 use super::export::choice;
 use super::scores::check_season;
 use super::writing::{Writing, problem_of, unrecorded};
-use crate::edge::body::{Request, Response};
-use crate::rest::openapi::Document;
 use crate::rest::params::Params;
 use crate::rest::problem::{Code, Problem};
 use crate::rest::request::Deadline;
 use crate::rest::{Api, json as json_response, names, path, request};
-use crate::score_files::{BadRow, Fault, Hints, Reader, Row};
-use crate::{metadata, routes};
 
 /// The media types of files. A page of another site cannot send any of them unasked.
 const MEDIA_TYPES: [&str; 8] = [

@@ -4,6 +4,9 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use http::StatusCode;
+use leaderboard_app_http::body::{Request, Response};
+use leaderboard_app_http::openapi::Document;
+use leaderboard_app_http::routes;
 use leaderboard_app_state::ranking::standings::Row;
 use leaderboard_app_state::rules::{Order, Ranking};
 use leaderboard_app_state::types::{Player, Score};
@@ -13,14 +16,11 @@ use serde_json::json;
 
 use super::view::{Head, Looking, RowJson, View, describe_season};
 use super::writing::read_object;
-use crate::edge::body::{Request, Response};
 use crate::rest::freshness::PARAMETER;
-use crate::rest::openapi::Document;
 use crate::rest::params::{Params, player_called};
 use crate::rest::problem::{Code, Problem};
 use crate::rest::request::Deadline;
 use crate::rest::{Api, json, names, path};
-use crate::routes;
 
 /// Maximum number of players in one request.
 const PLAYERS_MAX: usize = 1000;

@@ -3,6 +3,9 @@
 use std::sync::Arc;
 
 use http::StatusCode;
+use leaderboard_app_http::body::{Request, Response};
+use leaderboard_app_http::openapi::Document;
+use leaderboard_app_http::routes;
 use leaderboard_app_state::board::Submission;
 use leaderboard_app_state::log::change::{Change, SCORES_MAX};
 use leaderboard_app_state::reply::Outcome;
@@ -14,13 +17,10 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::writing::{Writing, problem_of, unrecorded};
-use crate::edge::body::{Request, Response};
-use crate::rest::openapi::Document;
 use crate::rest::params::Params;
 use crate::rest::problem::{Code, Problem};
 use crate::rest::request::Deadline;
 use crate::rest::{Api, json, names, path};
-use crate::routes;
 
 /// The result of a submitted score.
 #[derive(Serialize, JsonSchema)]

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use leaderboard_app_http::body::{Request, Response};
+use leaderboard_app_http::openapi::{Operation, name_schema};
 use leaderboard_app_state::board::Board;
 use leaderboard_app_state::ranking::standings::{Row, Scores};
 use leaderboard_app_state::types::BoardId;
@@ -11,9 +13,7 @@ use serde::Serialize;
 use serde_json::json;
 use serde_json::value::RawValue;
 
-use crate::edge::body::{Request, Response};
 use crate::rest::Api;
-use crate::rest::openapi::{Operation, name_schema};
 use crate::rest::params::Params;
 use crate::rest::problem::{Code, Problem};
 use crate::rest::reading::Reading;

@@ -4,6 +4,9 @@ use std::sync::Arc;
 
 use http::header::LINK;
 use http::{HeaderName, HeaderValue, StatusCode};
+use leaderboard_app_http::body::{Request, Response};
+use leaderboard_app_http::openapi::Document;
+use leaderboard_app_http::routes;
 use leaderboard_app_state::ranking::standings::{Place, Row};
 use leaderboard_app_state::types::Score;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
@@ -12,14 +15,11 @@ use serde::Serialize;
 use serde_json::json;
 
 use super::view::{Head, Looking, RowJson, View, describe_season};
-use crate::edge::body::{Request, Response};
 use crate::rest::cursor::Cursor;
 use crate::rest::freshness::PARAMETER;
-use crate::rest::openapi::Document;
 use crate::rest::params::Params;
 use crate::rest::problem::{Code, Problem};
 use crate::rest::{Api, cursor, json, path};
-use crate::routes;
 
 /// Maximum number of rows in a response.
 const ROWS_MAX: i64 = 1000;

@@ -4,6 +4,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::{HeaderMap, HeaderValue};
+use leaderboard_app_http::body::{Body, Request, Response};
+use leaderboard_app_http::headers::IDEMPOTENCY_RECORDED;
 use leaderboard_app_state::idempotency::IdempotencyKey;
 use leaderboard_app_state::leaderboard::Leaderboard;
 use leaderboard_app_state::log::change::Change;
@@ -14,8 +16,6 @@ use raft_grpc::{Consistency, LogPosition, NotApplied, ReadError, ReadGuard};
 use serde::Serialize;
 use xxhash_rust::xxh3::xxh3_128_with_seed;
 
-use crate::edge::body::{Body, Request, Response};
-use crate::edge::headers::IDEMPOTENCY_RECORDED;
 use crate::rest::params::Params;
 use crate::rest::problem::{Code, Problem};
 use crate::rest::request::{self, Deadline, Media};

@@ -2,11 +2,12 @@
 
 use std::ops::RangeInclusive;
 
+use leaderboard_app_score_files::metadata;
+use leaderboard_app_score_files::metadata::MetadataError;
 use serde_json::Value as Json;
 use serde_json::value::RawValue;
 
 use super::{Params, Value, no_string, wrong_type};
-use crate::metadata::{self, MetadataError};
 use crate::rest::problem::{Code, Problem};
 
 impl Params {

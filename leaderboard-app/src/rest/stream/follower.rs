@@ -6,11 +6,11 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::stream::{self, StreamExt as _};
+use leaderboard_app_http::body::Body;
 use tokio::sync::watch;
 
 use super::feed::{Feed, Resume, Step};
 use super::messages;
-use crate::edge::body::Body;
 use crate::rest::events::Listener;
 
 /// The delay before a client reconnects after its stream has ended: the first value, plus up to the

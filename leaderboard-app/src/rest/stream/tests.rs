@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use http_body_util::BodyExt as _;
+use leaderboard_app_http::body::Body;
 use leaderboard_app_state::board::Submission;
 use leaderboard_app_state::log::change::{Change, SCORES_MAX};
 use leaderboard_app_state::rules::Ranking;
@@ -14,7 +15,6 @@ use super::delta::tests::{Row, change, data, rows};
 use super::feed::Feed;
 use super::list::List;
 use super::*;
-use crate::edge::body::Body;
 
 struct Node {
     raft: RaftHandle<Leaderboard>,

@@ -1,0 +1,179 @@
+//! The retry budget limits retries to a share of the recent requests. Without it, the balancer
+//! would multiply the load of nodes that are slow because they are overloaded.
+//!
+//! A retry counts only if the try before it may have cost a node work. It does not count if that
+//! node was unreachable or refused immediately, or after an election, so the budget does not hinder
+//! a failover. When a leader is killed, each request that it was handling is sent again once. These
+//! are as many as arrive while one request runs. If that takes less than a fifth of [`WINDOW`], the
+//! default budget, a fifth of the requests in the window, covers them.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use serde::Serialize;
+use tokio::time::Instant;
+
+/// The sliding window in which requests and retries count. It moves in steps of a second.
+pub(crate) const WINDOW: Duration = Duration::from_secs(STEPS as u64);
+const STEPS: usize = 10;
+
+/// Retries that every window allows, however few requests it has: an idle balancer may retry, too.
+const RETRIES_MIN: u64 = 100;
+
+/// Separate budgets for reads and writes, so that a client that may only read, and makes nodes
+/// fail, cannot use up the retries of writes.
+#[derive(Debug)]
+pub(crate) struct RetryBudgets {
+    pub(crate) reads: RetryBudget,
+    pub(crate) writes: RetryBudget,
+}
+
+impl RetryBudgets {
+    /// Allows retries up to this percentage of the requests.
+    pub(crate) fn new(percent: u32, now: Instant) -> Self {
+        Self { reads: RetryBudget::new(percent, now), writes: RetryBudget::new(percent, now) }
+    }
+
+    pub(crate) fn of(&self, is_write: bool) -> &RetryBudget {
+        if is_write { &self.writes } else { &self.reads }
+    }
+}
+
+/// The budget of one kind of requests to all nodes.
+#[derive(Debug)]
+pub(crate) struct RetryBudget {
+    percent: u32,
+    window: Mutex<SlidingWindow>,
+    denied: AtomicU64,
+}
+
+/// The budget at one moment.
+#[derive(Debug, PartialEq, Eq, Serialize)]
+pub(crate) struct BudgetNow {
+    /// Requests of clients in the window.
+    pub(crate) requests: u64,
+    /// Retries in the window that counted.
+    pub(crate) retries: u64,
+    /// Retries that the window allows.
+    pub(crate) retries_max: u64,
+    /// Retries that were denied, since the start.
+    pub(crate) denied: u64,
+}
+
+#[derive(Debug)]
+struct SlidingWindow {
+    /// When the newest step began.
+    begun: Instant,
+    newest: usize,
+    steps: [StepCounts; STEPS],
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct StepCounts {
+    requests: u64,
+    retries: u64,
+}
+
+impl RetryBudget {
+    /// Allows retries up to this percentage of the requests.
+    fn new(percent: u32, now: Instant) -> Self {
+        let window = SlidingWindow { begun: now, newest: 0, steps: [StepCounts::default(); STEPS] };
+        Self { percent, window: Mutex::new(window), denied: AtomicU64::new(0) }
+    }
+
+    /// Counts a request of a client.
+    pub(crate) fn count_request(&self, now: Instant) {
+        self.window().step(now).requests += 1;
+    }
+
+    /// Takes one retry from the budget; `false` if none is left.
+    pub(crate) fn take_retry(&self, now: Instant) -> bool {
+        let mut window = self.window();
+        let step = window.step(now);
+        step.retries += 1;
+        let fits = window.retries() <= self.retries_max(window.requests());
+        if !fits {
+            window.step(now).retries -= 1;
+            self.denied.fetch_add(1, Ordering::Relaxed);
+        }
+        fits
+    }
+
+    pub(crate) fn look(&self, now: Instant) -> BudgetNow {
+        let mut window = self.window();
+        window.step(now);
+        let (requests, retries) = (window.requests(), window.retries());
+        let denied = self.denied.load(Ordering::Relaxed);
+        BudgetNow { requests, retries, retries_max: self.retries_max(requests), denied }
+    }
+
+    fn retries_max(&self, requests: u64) -> u64 {
+        (requests * u64::from(self.percent) / 100).max(RETRIES_MIN)
+    }
+
+    fn window(&self) -> MutexGuard<'_, SlidingWindow> {
+        // Only counters change under the lock, so nothing can be left half done.
+        self.window.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl SlidingWindow {
+    /// The current step, after clearing those that have left the window.
+    fn step(&mut self, now: Instant) -> &mut StepCounts {
+        let passed = now.saturating_duration_since(self.begun).as_secs();
+        for _ in 0..passed.min(STEPS as u64) {
+            self.newest = (self.newest + 1) % STEPS;
+            self.steps[self.newest] = StepCounts::default();
+        }
+        self.begun += Duration::from_secs(passed);
+        &mut self.steps[self.newest]
+    }
+
+    fn requests(&self) -> u64 {
+        self.steps.iter().map(|step| step.requests).sum()
+    }
+
+    fn retries(&self) -> u64 {
+        self.steps.iter().map(|step| step.retries).sum()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn retries_taken(budget: &RetryBudget, now: Instant) -> u64 {
+        (0..100_000).take_while(|_| budget.take_retry(now)).count() as u64
+    }
+
+    #[test]
+    fn an_idle_balancer_may_repeat_some() {
+        let start = Instant::now();
+        let budget = RetryBudget::new(20, start);
+        assert_eq!(retries_taken(&budget, start), RETRIES_MIN);
+        assert_eq!(retries_taken(&budget, start + WINDOW - Duration::from_millis(1)), 0);
+        assert_eq!(retries_taken(&budget, start + WINDOW), RETRIES_MIN);
+        assert_eq!(budget.look(start + WINDOW).denied, 3);
+    }
+
+    #[test]
+    fn retries_are_a_part_of_what_came_lately() {
+        let start = Instant::now();
+        let budget = RetryBudget::new(20, start);
+        let second = |number: u64| start + Duration::from_secs(number);
+        for number in 0..10 {
+            (0..1000).for_each(|_| budget.count_request(second(number)));
+        }
+        assert_eq!(retries_taken(&budget, second(9)), 2000);
+        // When seconds leave the window, so do the retries that they allowed; later retries stay in
+        // it.
+        assert_eq!(retries_taken(&budget, second(12)), 0);
+        let now = budget.look(second(12));
+        assert_eq!((now.requests, now.retries, now.retries_max), (7000, 2000, 1400));
+        assert_eq!(retries_taken(&budget, second(19)), RETRIES_MIN);
+        // A clock that seems to go back counts for the present step.
+        budget.count_request(start);
+        assert_eq!(budget.look(second(19)).requests, 1);
+    }
+}

@@ -1,0 +1,111 @@
+//! Which cluster the balancer serves.
+//!
+//! Addresses are reused, so a node of another cluster may answer at one, with the same name and
+//! number. Every request therefore names the id of the cluster, and a node with another id refuses
+//! it. Nodes of earlier releases have no id, and accept every request.
+
+use http::{HeaderMap, HeaderValue};
+use leaderboard_app_http::headers::RAFT_CLUSTER;
+
+/// Why a node is not used.
+pub(crate) const FOREIGN: &str = "it belongs to another cluster";
+
+/// Why writes and linearizable reads are refused while no cluster is confirmed.
+pub(crate) const UNCONFIRMED: &str = "too few of the balancer's nodes answer for one cluster; \
+    start them, or take outdated addresses out of --nodes";
+
+/// The cluster id that such writes name. Only nodes of earlier releases accept them.
+pub(crate) const NO_CLUSTER: HeaderValue = HeaderValue::from_static("unconfirmed");
+
+/// The cluster id that a node has last reported.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Claim {
+    /// It has not been asked yet.
+    #[default]
+    Pending,
+    /// It does not answer, or has no id.
+    Nothing,
+    /// The id of its cluster.
+    Id(HeaderValue),
+}
+
+impl Claim {
+    /// The claim in the answer to a probe, or in a refusal with status 421.
+    pub(crate) fn of(headers: &HeaderMap) -> Self {
+        // A copy, which does not hold on to the buffer of the connection.
+        let id = headers.get(RAFT_CLUSTER).map(|id| HeaderValue::from_bytes(id.as_bytes()));
+        id.and_then(Result::ok).map_or(Self::Nothing, Self::Id)
+    }
+
+    pub(crate) const fn id(&self) -> Option<&HeaderValue> {
+        match self {
+            Self::Id(id) => Some(id),
+            Self::Pending | Self::Nothing => None,
+        }
+    }
+}
+
+/// The cluster that the balancer serves.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Choice {
+    pub(crate) id: HeaderValue,
+    /// Whether at least half of the nodes have belonged to it. Until then it gets no writes and no
+    /// linearizable reads: it may be a stranger that answers while the balancer's own nodes are down.
+    pub(crate) is_confirmed: bool,
+}
+
+/// The cluster that the claims of all nodes elect, if any.
+///
+/// Only a majority of all nodes replaces a confirmed choice: so the balancer follows a cluster that
+/// was restored at the same addresses. The first choice needs only more claims than any other id
+/// has, once all nodes have been asked: the last node of a cluster still serves stale reads.
+pub(crate) fn elect(claims: &[Claim], is_first: bool) -> Option<Choice> {
+    let ids = || claims.iter().filter_map(Claim::id);
+    let votes = |id: &HeaderValue| ids().filter(|other| *other == id).count();
+    let best = ids().max_by_key(|id| votes(id))?;
+    let has_majority = 2 * votes(best) > claims.len();
+    let is_ahead = ids().all(|other| other == best || votes(other) < votes(best));
+    (has_majority || is_first && is_ahead && !claims.contains(&Claim::Pending))
+        .then(|| Choice { id: best.clone(), is_confirmed: 2 * votes(best) >= claims.len() })
+}
+
+/// An id for logs and status.
+pub(crate) fn text(id: &HeaderValue) -> String {
+    String::from_utf8_lossy(id.as_bytes()).into_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A letter for each node with an id, `-` for one without, `?` for one that was not asked. The
+    /// result ends with `?` if it is not confirmed.
+    fn elected(nodes: &str, is_first: bool) -> String {
+        let claim = |node| match node {
+            b'?' => Claim::Pending,
+            b'-' => Claim::Nothing,
+            id => Claim::Id(HeaderValue::from_bytes(&[id]).unwrap()),
+        };
+        let claims: Vec<_> = nodes.bytes().map(claim).collect();
+        let shown = |it: Choice| text(&it.id) + if it.is_confirmed { "" } else { "?" };
+        elect(&claims, is_first).map(shown).unwrap_or_default()
+    }
+
+    #[test]
+    fn first_choice_needs_a_majority_or_the_lead_among_all() {
+        for (nodes, id) in [("baa", "a"), ("a?a", "a"), ("a-", "a"), ("-a-", "a?"), ("baa--", "a?")]
+        {
+            assert_eq!(elected(nodes, true), id, "{nodes}");
+        }
+        for nodes in ["a??", "ab-", "abc", "---", "aab?-"] {
+            assert_eq!(elected(nodes, true), "", "{nodes}");
+        }
+    }
+
+    #[test]
+    fn later_choice_needs_a_majority_of_all_nodes() {
+        for (nodes, id) in [("b--", ""), ("b-", ""), ("bb---", ""), ("bb-", "b"), ("b", "b")] {
+            assert_eq!(elected(nodes, false), id, "{nodes}");
+        }
+    }
+}

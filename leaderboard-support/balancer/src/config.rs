@@ -1,0 +1,289 @@
+//! The balancer's configuration, with limits that keep one client from using up all resources.
+
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use http::HeaderValue;
+use leaderboard_app_http::address::NodeAddress;
+use leaderboard_app_http::duration::parse_duration;
+use leaderboard_app_http::protection::{Protection, ProtectionArgs, bearer};
+use leaderboard_app_http::threads::Threads;
+
+use super::BalancerError;
+
+/// Options of `leaderboard balancer`.
+#[derive(Clone, Debug, clap::Args)]
+pub struct BalancerArgs {
+    /// Address to listen on for clients
+    #[arg(
+        long,
+        env = "LEADERBOARD_LISTEN",
+        value_name = "HOST:PORT",
+        default_value = "127.0.0.1:8080"
+    )]
+    pub listen: SocketAddr,
+    /// HTTP addresses of nodes to begin with, separated by commas; https://HOST:PORT for a node with TLS. The
+    /// balancer follows the members of the cluster from there
+    #[arg(
+        long,
+        env = "LEADERBOARD_NODES",
+        value_name = "HOST:PORT,…",
+        value_delimiter = ',',
+        required = true
+    )]
+    pub nodes: Vec<NodeAddress>,
+    /// Certificate authorities for nodes at https:// addresses, in PEM. Reloaded when the file changes
+    #[arg(long, env = "LEADERBOARD_NODES_CA", value_name = "FILE")]
+    pub nodes_ca: Option<PathBuf>,
+    /// API key with the scope `read`, with which the balancer asks the nodes for the members, if they need one
+    #[arg(
+        long,
+        env = "LEADERBOARD_NODES_KEY",
+        value_name = "KEY",
+        hide_env_values = true,
+        value_parser = bearer
+    )]
+    pub nodes_key: Option<HeaderValue>,
+    /// Time limit for a request, including retries (e.g. 800ms, 10s). A Request-Timeout header can lower it
+    #[arg(
+        long,
+        env = "LEADERBOARD_REQUEST_TIMEOUT",
+        value_name = "DURATION",
+        default_value = "10s",
+        value_parser = duration_argument
+    )]
+    pub request_timeout: Duration,
+    /// How long to wait for a node's response before trying another node (e.g. 3s); at most half of
+    /// --request-timeout
+    #[arg(
+        long,
+        env = "LEADERBOARD_TRY_TIMEOUT",
+        value_name = "DURATION",
+        default_value = "3s",
+        value_parser = duration_argument
+    )]
+    pub try_timeout: Duration,
+    /// Maximum share of requests that may be retried, in percent of the last ten seconds' requests. A
+    /// hundred retries in ten seconds are always allowed
+    #[arg(
+        long,
+        env = "LEADERBOARD_RETRY_BUDGET",
+        value_name = "PERCENT",
+        default_value_t = 20,
+        value_parser = clap::value_parser!(u32).range(0..=100)
+    )]
+    pub retry_budget: u32,
+    /// When a node returns, how long its share of the requests takes to grow to its full size (e.g. 5s; 0s
+    /// for at once)
+    #[arg(
+        long,
+        env = "LEADERBOARD_SLOW_START",
+        value_name = "DURATION",
+        default_value = "5s",
+        value_parser = duration_or_nothing
+    )]
+    pub slow_start: Duration,
+    /// Node that gets a write first
+    #[arg(long, env = "LEADERBOARD_WRITES", value_name = "WHERE", default_value = "leader")]
+    pub writes: WritesTo,
+    /// At shutdown, how long to wait for requests in progress (e.g. 10s)
+    #[arg(
+        long,
+        env = "LEADERBOARD_DRAIN_TIMEOUT",
+        value_name = "DURATION",
+        default_value = "10s",
+        value_parser = duration_argument
+    )]
+    pub drain_timeout: Duration,
+    /// How long a client may leave its connection idle, or take to send the head of a request or to read
+    /// on (ms, s, m). Must exceed the idle timeout of a proxy in front
+    #[arg(
+        long,
+        env = "LEADERBOARD_IDLE_TIMEOUT",
+        value_name = "DURATION",
+        default_value = "30s",
+        value_parser = duration_argument
+    )]
+    pub idle_timeout: Duration,
+    /// Maximum number of client connections. When it is reached, the connection that has been idle longest
+    /// is closed
+    #[arg(
+        long,
+        env = "LEADERBOARD_CONNECTIONS_MAX",
+        value_name = "COUNT",
+        default_value_t = 4096,
+        value_parser = clap::value_parser!(u32).range(1..=1_000_000)
+    )]
+    pub connections_max: u32,
+    /// API keys, limits and TLS for clients
+    #[command(flatten)]
+    pub protection: ProtectionArgs,
+    /// Threads that serve requests
+    #[command(flatten)]
+    pub threads: Threads,
+    /// See [`BalancerConfig::launcher`].
+    #[arg(long, value_name = "SOCKET", hide = true)]
+    pub launcher: Option<PathBuf>,
+}
+
+/// Which node gets a write first. Any node accepts it: followers forward it to the leader.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
+pub enum WritesTo {
+    /// The leader, which avoids forwarding between nodes
+    #[default]
+    Leader,
+    /// All nodes in turn
+    RoundRobin,
+}
+
+/// The configuration of a balancer; [`BalancerConfig::new`] fills in the defaults.
+#[derive(Clone, Debug)]
+pub struct BalancerConfig {
+    /// Where clients connect; port 0 takes a free port.
+    pub listen: SocketAddr,
+    /// The nodes' HTTP addresses, in the order in which status lists them.
+    pub nodes: Vec<NodeAddress>,
+    /// Certificate authorities for nodes that speak TLS, in PEM.
+    pub nodes_ca: Option<PathBuf>,
+    /// The header `Authorization` with which the balancer asks the nodes for the members, if they
+    /// need an API key. Without it, the balancer uses `nodes` only.
+    pub nodes_key: Option<HeaderValue>,
+    /// How long a request may take, including all tries.
+    pub request_timeout: Duration,
+    /// How long one node may take to begin its answer.
+    pub try_timeout: Duration,
+    /// How many requests may be retried, in percent of those in the last ten seconds. A hundred
+    /// retries in ten seconds are always allowed.
+    pub retry_budget_percent: u32,
+    /// Slow start: how long a node's share of the requests grows after its return.
+    pub slow_start: Duration,
+    /// The node that gets a write first.
+    pub writes: WritesTo,
+    /// How long connecting to a node may take.
+    pub connect_timeout: Duration,
+    /// How long a client may take to send the head of a request, to stay idle between two requests,
+    /// and to read the next part of an answer.
+    pub head_read_timeout: Duration,
+    /// How long requests in flight may take to finish at shutdown.
+    pub drain_timeout: Duration,
+    /// How often a node that answers is probed.
+    pub probe_interval: Duration,
+    /// How long a node may take to answer a probe, or to describe itself for `GET /lb/cluster`.
+    pub probe_timeout: Duration,
+    /// Maximum number of clients connected at once.
+    pub connections_max: u32,
+    /// Maximum bytes of a request's body; the nodes accept no more.
+    pub body_bytes_max: usize,
+    /// Maximum bytes of all request bodies that are held at once.
+    pub bodies_bytes_max: usize,
+    /// Maximum bytes of a request's head (request line and headers).
+    pub head_bytes_max: usize,
+    /// Access control, rate limits and TLS for clients.
+    pub protection: Protection,
+    /// The Unix socket of the launcher, through which the operators' page can kill, pause and cut
+    /// off nodes. `leaderboard cluster` sets it.
+    pub launcher: Option<PathBuf>,
+}
+
+impl BalancerConfig {
+    /// The defaults, for these nodes.
+    #[must_use]
+    pub fn new(listen: SocketAddr, nodes: Vec<NodeAddress>) -> Self {
+        Self {
+            listen,
+            nodes,
+            nodes_ca: None,
+            nodes_key: None,
+            request_timeout: Duration::from_secs(10),
+            try_timeout: Duration::from_secs(3),
+            retry_budget_percent: 20,
+            slow_start: Duration::from_secs(5),
+            writes: WritesTo::Leader,
+            connect_timeout: Duration::from_millis(500),
+            head_read_timeout: Duration::from_secs(30),
+            drain_timeout: Duration::from_secs(10),
+            probe_interval: Duration::from_secs(1),
+            probe_timeout: Duration::from_millis(500),
+            connections_max: 4096,
+            body_bytes_max: 1 << 20,
+            bodies_bytes_max: 64 << 20,
+            head_bytes_max: 16 << 10,
+            protection: Protection::default(),
+            launcher: None,
+        }
+    }
+}
+
+impl TryFrom<BalancerArgs> for BalancerConfig {
+    type Error = BalancerError;
+
+    /// Checks the options against each other.
+    fn try_from(args: BalancerArgs) -> Result<Self, BalancerError> {
+        let protection = args.protection.into_protection().map_err(BalancerError::Usage)?;
+        Ok(Self {
+            protection,
+            nodes_ca: args.nodes_ca,
+            nodes_key: args.nodes_key,
+            request_timeout: args.request_timeout,
+            try_timeout: args.try_timeout,
+            retry_budget_percent: args.retry_budget,
+            slow_start: args.slow_start,
+            writes: args.writes,
+            head_read_timeout: args.idle_timeout,
+            drain_timeout: args.drain_timeout,
+            connections_max: args.connections_max,
+            launcher: args.launcher,
+            ..Self::new(args.listen, args.nodes)
+        })
+    }
+}
+
+fn duration_argument(text: &str) -> Result<Duration, String> {
+    duration_or_nothing(text).and_then(|duration| match duration.is_zero() {
+        true => Err("expected a duration longer than zero, as in 800ms or 10s".to_owned()),
+        false => Ok(duration),
+    })
+}
+
+fn duration_or_nothing(text: &str) -> Result<Duration, String> {
+    parse_duration(text)
+        .ok_or_else(|| "expected a whole number of ms, s or m, as in 800ms or 10s".to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_limit_of_nothing_is_refused() {
+        assert_eq!(duration_argument("10s"), Ok(Duration::from_secs(10)));
+        assert!(duration_argument("0ms").is_err());
+    }
+
+    #[test]
+    fn a_node_address_is_a_host_and_a_port() {
+        for text in ["127.0.0.1:8081", "node-1:8081", "[::1]:8081", " 127.0.0.1:8081"] {
+            let address: NodeAddress = text.parse().unwrap();
+            assert_eq!((address.as_str(), address.speaks_tls()), (text.trim(), false));
+        }
+        let address: NodeAddress = "https://node-1:8081/".parse().unwrap();
+        assert_eq!((address.as_str(), address.speaks_tls()), ("https://node-1:8081", true));
+        assert_eq!("http://a:1".parse::<NodeAddress>().unwrap().as_str(), "a:1");
+        for text in [
+            "",
+            ":",
+            ":80",
+            "node",
+            "node:",
+            "node:0",
+            "node:99999",
+            "u@a:1",
+            "https://a",
+            "a://b:1",
+            "http://a:1/x",
+        ] {
+            assert!(text.parse::<NodeAddress>().is_err(), "{text}");
+        }
+    }
+}

@@ -1,0 +1,201 @@
+//! The ejection of a node: whether it gets requests, and how many. It depends on failed requests
+//! and on answers to probes.
+//!
+//! | place   | what is known                                             | what it gets                                     |
+//! |---------|-----------------------------------------------------------|--------------------------------------------------|
+//! | in      | it answers                                                | its share, which grows slowly after a return     |
+//! | resting | it answers probes, and requests failed there all the same | nothing, unless fewer than half of all are in    |
+//! | down    | it does not answer                                        | what no other node has answered                  |
+//!
+//! The first failed request takes a node out, and the next answered probe brings it back. If
+//! requests fail soon after that, the probes are wrong, and the node has to rest, longer each time.
+
+use std::time::Duration;
+
+use serde::Serialize;
+use tokio::time::Instant;
+
+use super::rotation::WHOLE;
+
+/// The share of a node that has just come back.
+pub(crate) const FIRST_SHARE: u32 = WHOLE / 10;
+
+/// A node that fails this soon after its return came back too early.
+const RELAPSE_WITHIN: Duration = Duration::from_secs(10);
+
+/// A node's rest doubles with each relapse, from the first value to the second.
+const REST_MIN: Duration = Duration::from_secs(1);
+const REST_MAX: Duration = Duration::from_secs(30);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Availability {
+    In,
+    Resting,
+    Down,
+}
+
+/// The state of one node.
+#[derive(Clone, Debug)]
+pub(crate) struct EjectionState {
+    pub(crate) place: Availability,
+    /// When the node last came in or went out.
+    pub(crate) since: Instant,
+    pub(crate) last_error: Option<String>,
+    /// How often it was taken out.
+    pub(crate) ejections: u64,
+    /// Returns in a row that were soon followed by a failed request.
+    relapses: u32,
+    /// The node does not return before this time.
+    rests_until: Instant,
+}
+
+/// The effect of an answered probe.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Transition {
+    Nothing,
+    /// The node is in again, after it was out for this time.
+    Back(Duration),
+    /// The node has to rest for this time.
+    Rests(Duration),
+}
+
+impl EjectionState {
+    /// A new node counts as healthy: the first request will find out.
+    pub(crate) fn new(now: Instant) -> Self {
+        let (place, since, rests_until) = (Availability::In, now, now);
+        Self { place, since, last_error: None, ejections: 0, relapses: 0, rests_until }
+    }
+
+    /// Whether the node has returned since `begun`: an older request shows nothing about it now.
+    pub(crate) fn is_back_since(&self, begun: Instant) -> bool {
+        self.place == Availability::In && begun < self.since
+    }
+
+    /// Records a failed request; returns whether it took the node out.
+    pub(crate) fn request_failed(&mut self, now: Instant, error: &str) -> bool {
+        let has_relapsed = self.ejections > 0 && now - self.since < RELAPSE_WITHIN;
+        let is_news = self.take_out(now, error);
+        if is_news {
+            self.relapses = if has_relapsed { self.relapses + 1 } else { 0 };
+            self.rests_until = now + rest(self.relapses);
+        }
+        is_news
+    }
+
+    /// Records a failed probe; returns whether it took the node out. No rest is needed while probes
+    /// fail.
+    pub(crate) fn probe_failed(&mut self, now: Instant, error: &str) -> bool {
+        let is_news = self.take_out(now, error);
+        self.place = Availability::Down;
+        self.relapses = 0;
+        self.rests_until = now;
+        is_news
+    }
+
+    /// Records an answered probe. Only this brings a node back: an answer to a request may be the
+    /// refusal of a node that is not ready. `last_error` stays, for status.
+    pub(crate) fn probe_answered(&mut self, now: Instant) -> Transition {
+        let left = self.rests_until.saturating_duration_since(now);
+        match self.place {
+            Availability::In => Transition::Nothing,
+            Availability::Resting if !left.is_zero() => Transition::Nothing,
+            Availability::Down if !left.is_zero() => {
+                self.place = Availability::Resting;
+                Transition::Rests(left)
+            }
+            Availability::Resting | Availability::Down => {
+                self.place = Availability::In;
+                Transition::Back(now - std::mem::replace(&mut self.since, now))
+            }
+        }
+    }
+
+    /// The node's share of the requests, if it is in. It grows for `slow_start` after a return.
+    pub(crate) fn share(&self, now: Instant, slow_start: Duration) -> u32 {
+        let back_for = now.saturating_duration_since(self.since);
+        if self.ejections == 0 || back_for >= slow_start {
+            return WHOLE;
+        }
+        let grown = back_for.as_secs_f64() / slow_start.as_secs_f64() * f64::from(WHOLE);
+        FIRST_SHARE.max(grown as u32)
+    }
+
+    fn take_out(&mut self, now: Instant, error: &str) -> bool {
+        self.last_error = Some(error.to_owned());
+        let was_in = self.place == Availability::In;
+        if was_in {
+            self.place = Availability::Down;
+            self.since = now;
+            self.ejections += 1;
+        }
+        was_in
+    }
+}
+
+fn rest(relapses: u32) -> Duration {
+    match relapses.checked_sub(1) {
+        None => Duration::ZERO,
+        Some(doublings) => (REST_MIN * 2_u32.pow(doublings.min(8))).min(REST_MAX),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const SECOND: Duration = Duration::from_secs(1);
+
+    #[test]
+    fn the_first_failure_takes_it_out_and_the_next_probe_brings_it_back() {
+        let start = Instant::now();
+        let mut node = EjectionState::new(start);
+        assert_eq!(node.probe_answered(start), Transition::Nothing);
+        assert!(node.request_failed(start + SECOND, "broke"));
+        assert!(!node.request_failed(start + SECOND, "broke too"), "it is out already");
+        assert_eq!(node.probe_answered(start + 3 * SECOND), Transition::Back(2 * SECOND));
+        assert_eq!((node.place, node.ejections), (Availability::In, 1));
+        assert!(node.is_back_since(start + 2 * SECOND) && !node.is_back_since(start + 4 * SECOND));
+        assert_eq!(node.last_error.as_deref(), Some("broke too"));
+    }
+
+    #[test]
+    fn a_share_grows_after_a_return() {
+        let start = Instant::now();
+        let mut node = EjectionState::new(start);
+        let slow_start = 5 * SECOND;
+        assert_eq!(node.share(start, slow_start), WHOLE, "nobody has said that it was out");
+        node.probe_failed(start, "refused");
+        node.probe_answered(start);
+        let shares = [0, 1, 2, 4, 5, 9].map(|time| node.share(start + time * SECOND, slow_start));
+        assert_eq!(shares, [100, 200, 400, 800, WHOLE, WHOLE]);
+        assert_eq!(node.share(start, Duration::ZERO), WHOLE);
+    }
+
+    #[test]
+    fn who_fails_again_and_again_rests_longer_each_time() {
+        let mut now = Instant::now();
+        let mut node = EjectionState::new(now);
+        let mut rests = Vec::new();
+        for _ in 0..8 {
+            node.request_failed(now, "no answer");
+            let change = node.probe_answered(now);
+            if let Transition::Rests(rest) = change {
+                assert_eq!(node.place, Availability::Resting);
+                assert_eq!(node.probe_answered(now + rest / 2), Transition::Nothing);
+                now += rest;
+                assert_eq!(node.probe_answered(now), Transition::Back(rest));
+                rests.push(rest.as_secs());
+            }
+        }
+        assert_eq!(rests, [1, 2, 4, 8, 16, 30, 30]);
+        // Failed probes are right about the node: it may return with the next one that it answers.
+        node.request_failed(now, "no answer");
+        node.probe_failed(now, "refused");
+        assert_eq!(node.probe_answered(now), Transition::Back(Duration::ZERO));
+        // The same holds after a long time without a failure.
+        now += RELAPSE_WITHIN;
+        node.request_failed(now, "no answer");
+        assert_eq!(node.probe_answered(now), Transition::Back(Duration::ZERO));
+    }
+}

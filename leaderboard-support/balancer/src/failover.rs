@@ -1,0 +1,130 @@
+//! Failover: finds requests that wait for a leader which the cluster has replaced.
+//!
+//! A leader that has vanished, is cut off or hangs cannot tell its clients about its successor, and
+//! neither can a follower that has forwarded to it. So while any request is slow, the balancer polls
+//! all nodes for their leader. A slow request alone causes no retry: only an election does.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use leaderboard_app_http::headers::RAFT_LEADER;
+use tokio::sync::{Notify, watch};
+use tokio::time::{sleep, timeout};
+
+use super::client::NodeClient;
+use super::health;
+use super::node::{Node, number};
+use super::nodes::Nodes;
+
+/// A try that takes this long is slow. An election after a leader's silence takes longer.
+pub(crate) const SLOW: Duration = Duration::from_millis(100);
+
+/// The pause between two polls of one node.
+const POLL_PAUSE: Duration = Duration::from_millis(50);
+
+/// After this time polling begins again, with the nodes that are in use then.
+const POLLING_MAX: Duration = Duration::from_secs(10);
+
+/// Which leader each node names, while requests are slow.
+#[derive(Debug, Default)]
+pub(crate) struct Failover {
+    /// Each slow request holds a receiver.
+    views: watch::Sender<Vec<View>>,
+    is_needed: Notify,
+}
+
+#[derive(Debug)]
+struct View {
+    node: Arc<Node>,
+    /// 0 if the node knows no leader; `None` if it has not answered.
+    leader: Option<u64>,
+}
+
+/// Where a request should go that waits in vain.
+#[derive(Debug)]
+pub(crate) struct Successor {
+    pub(crate) leader: Arc<Node>,
+    /// The node that has the request gives no sign of life.
+    pub(crate) leaves_stalled: bool,
+}
+
+impl Failover {
+    /// Polls the nodes whenever a request is slow. Runs for ever.
+    pub(crate) async fn poll(&self, nodes: &Nodes, client: &NodeClient, limit: Duration) {
+        loop {
+            if self.views.is_closed() {
+                self.is_needed.notified().await;
+                continue;
+            }
+            let mut all = nodes.all().to_vec();
+            all.retain(|node| !nodes.is_foreign(node));
+            let unknown = |node: &Arc<Node>| View { node: Arc::clone(node), leader: None };
+            self.views.send_replace(all.iter().map(unknown).collect());
+            let polls = all.iter().enumerate().map(|it| self.poll_node(it, client, limit));
+            tokio::select! {
+                _ = join_all(polls), if !all.is_empty() => {}
+                _ = timeout(POLLING_MAX, self.views.closed()) => {}
+            }
+            self.views.send_replace(Vec::new());
+        }
+    }
+
+    async fn poll_node(
+        &self,
+        (at, node): (usize, &Arc<Node>),
+        client: &NodeClient,
+        limit: Duration,
+    ) {
+        loop {
+            let answer = health::ask(node, client, limit, true).await;
+            let leader = answer.ok().map(|answer| {
+                node.hear_id(answer.headers());
+                number(answer.headers(), &RAFT_LEADER).unwrap_or(0)
+            });
+            self.views.send_if_modified(|views| {
+                std::mem::replace(&mut views[at].leader, leader) != leader
+            });
+            sleep(POLL_PAUSE).await;
+        }
+    }
+
+    /// Resolves when a try at `node` waits in vain: most nodes name a leader, and `node` names
+    /// another or none, or it is not the one of the try's beginning (`led_by`, 0 if unknown).
+    /// Unless `may_leave_stalled`, it waits until `node` gives a sign of life.
+    pub(crate) async fn successor(
+        &self,
+        node: &Arc<Node>,
+        mut led_by: u64,
+        may_leave_stalled: bool,
+    ) -> Successor {
+        let mut views = self.views.subscribe();
+        self.is_needed.notify_one();
+        loop {
+            let found = find_successor(&views.borrow_and_update(), node, &mut led_by);
+            if let Some(found) = found.filter(|it| may_leave_stalled || !it.leaves_stalled) {
+                return found;
+            }
+            // This cannot fail, because `self` holds the sender.
+            let _ = views.changed().await;
+        }
+    }
+}
+
+fn find_successor(views: &[View], node: &Arc<Node>, led_by: &mut u64) -> Option<Successor> {
+    // A deposed leader may still name itself, but no majority does.
+    let (id, leader) = views.iter().find_map(|view| {
+        let id = view.node.id()?;
+        let votes = views.iter().filter(|view| view.leader == Some(id)).count();
+        (2 * votes > views.len()).then_some((id, &view.node))
+    })?;
+    if *led_by == 0 {
+        *led_by = id;
+    }
+    let named = views.iter().find(|view| Arc::ptr_eq(&view.node, node)).and_then(|it| it.leader);
+    let is_in_vain =
+        *led_by != id || node.id() != Some(id) && named.is_some_and(|named| named != id);
+    // An answer that names the former leader may be from before the stall.
+    let leaves_stalled = named.is_none_or(|named| named != id && named != 0);
+    is_in_vain.then(|| Successor { leader: Arc::clone(leader), leaves_stalled })
+}

@@ -1,0 +1,147 @@
+//! Probes in the background: they bring a node back, and notice one that hangs before clients do.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use http::{Response, StatusCode};
+use hyper::body::Incoming;
+use leaderboard_app_http::headers::RAFT_LEADER;
+use tokio::time::{sleep, timeout};
+use tracing::warn;
+
+use super::client::{NodeClient, describe};
+use super::cluster::{Claim, FOREIGN};
+use super::config::BalancerConfig;
+use super::node::{Node, number};
+use super::nodes::Nodes;
+
+/// Log filters depend on this name.
+const LOG_TARGET: &str = "leaderboard_app::balancer::health";
+
+/// Probes check whether the node can serve its own state. Linearizable reads are the wrong test: a
+/// node without a leader is not down, and refuses requests in a way that the balancer understands.
+const PROBE_TARGET: &str = "/readyz?level=stale";
+
+/// The pause before the first probe of a node that is down. Often only one connection broke.
+const BACK_OFF_MIN: Duration = Duration::from_millis(100);
+
+/// The longest pause between probes of a node that is down, so that it is used soon after a
+/// restart.
+const BACK_OFF_MAX: Duration = Duration::from_secs(1);
+
+/// Probes one node until it is no longer in use.
+pub(crate) async fn probe(
+    node: Arc<Node>,
+    nodes: Arc<Nodes>,
+    client: NodeClient,
+    config: BalancerConfig,
+) {
+    let mut back_off = BACK_OFF_MIN;
+    let mut was_foreign = false;
+    while !node.is_done() {
+        if node.is_healthy() {
+            back_off = BACK_OFF_MIN;
+            tokio::select! {
+                () = sleep(config.probe_interval) => {}
+                () = node.went_down() => sleep(back_off).await,
+            }
+        } else {
+            sleep(back_off).await;
+            back_off = (back_off * 2).min(BACK_OFF_MAX);
+        }
+        let probed = probe_once(&node, &nodes, &client, config.probe_timeout).await;
+        let is_foreign = matches!(probed, Probed::Foreign);
+        if is_foreign && !was_foreign {
+            let its_cluster = node.cluster_id();
+            warn!(target: LOG_TARGET, node = %node.address(), its_cluster, "not using a node of another cluster");
+        }
+        was_foreign = is_foreign;
+        match probed {
+            Probed::Ready => {
+                node.mark_not_silent();
+                node.mark_healthy();
+            }
+            Probed::NotReady(error) => {
+                node.mark_not_silent();
+                node.mark_down(&error);
+            }
+            Probed::Silent(error) => node.mark_silent(&error),
+            // This also ends the streams that clients follow there.
+            Probed::Foreign => node.mark_silent(FOREIGN),
+        }
+    }
+}
+
+/// Checks once whether the node is ready.
+pub(crate) async fn check(
+    node: &Node,
+    nodes: &Nodes,
+    client: &NodeClient,
+    limit: Duration,
+) -> Result<(), String> {
+    match probe_once(node, nodes, client, limit).await {
+        Probed::Ready => Ok(()),
+        Probed::NotReady(error) | Probed::Silent(error) => Err(error),
+        Probed::Foreign => Err(FOREIGN.to_owned()),
+    }
+}
+
+/// The result of a probe.
+enum Probed {
+    Ready,
+    /// The node answers, but should get no new requests, for example because it stops. It may
+    /// finish those that it has.
+    NotReady(String),
+    /// The node will not finish the requests that it has.
+    Silent(String),
+    /// The node belongs to another cluster.
+    Foreign,
+}
+
+/// Sends a probe. The time limit begins when the node's address is known.
+pub(crate) async fn ask(
+    node: &Node,
+    client: &NodeClient,
+    limit: Duration,
+    keeps_connection: bool,
+) -> Result<Response<Incoming>, String> {
+    let host = node.address().authority().host();
+    client.resolver().prefetch(host).await.map_err(|error| error.to_string())?;
+    let probe = client.probe(node.address(), PROBE_TARGET, keeps_connection);
+    let error = match timeout(limit, probe).await {
+        Ok(Ok(answer)) => return Ok(answer),
+        Ok(Err(error)) => describe(&error),
+        Err(_) => format!("no answer to a probe within {limit:?}"),
+    };
+    Err(match client.resolver().trouble(host) {
+        Some(dns) => format!("{dns}, and at its last known address: {error}"),
+        None => error,
+    })
+}
+
+async fn probe_once(node: &Node, nodes: &Nodes, client: &NodeClient, limit: Duration) -> Probed {
+    // An open connection would stay with a stranger or a removed node after the name has moved.
+    let served = nodes.cluster();
+    let is_own = node.claim().id() == served.as_ref();
+    let answer = ask(node, client, limit, is_own && !node.is_down()).await;
+    let claim = answer.as_ref().map_or(Claim::Nothing, |answer| Claim::of(answer.headers()));
+    nodes.hear_claim(node, claim);
+    match answer {
+        _ if nodes.is_foreign(node) => Probed::Foreign,
+        Err(error) => Probed::Silent(error),
+        Ok(response) if response.status() == StatusCode::OK => {
+            node.hear_probed(response.headers());
+            if let Some(leader) = number(response.headers(), &RAFT_LEADER) {
+                nodes.hear_leader(leader);
+            }
+            Probed::Ready
+        }
+        Ok(response) if response.status() == StatusCode::BAD_REQUEST => Probed::NotReady(
+            "it refuses the probe as malformed; if it uses TLS, name it as https://HOST:PORT"
+                .to_owned(),
+        ),
+        Ok(response) => {
+            Probed::NotReady(format!("a probe was answered with {}", response.status()))
+        }
+    }
+}

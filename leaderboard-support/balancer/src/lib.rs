@@ -1,0 +1,196 @@
+//! The balancer: one address for the page and the API, in front of all nodes.
+//!
+//! It distributes requests round robin over the nodes that answer, and tries the next node when one
+//! does not. It sends a write twice only under an `Idempotency-Key`, and adds a key to a write that
+//! has none before the first send, so that its own retries cannot count a score twice. Every node
+//! serves every request (followers forward to the leader), so the balancer needs no knowledge of
+//! Raft: it reads `outcome` and `retry` in a node's refusal. It sends writes to the leader, which
+//! every answer names, to save a hop, and sends a slow request again when the leader changes.
+//!
+//! The life of a request, in the order of the files:
+//!
+//! 1. `leaderboard_app_http::connection::framing` rejects requests whose end is ambiguous in the raw bytes.
+//! 2. `server`: hyper parses the requests; connections, headers and waiting times are bounded.
+//! 3. `request` checks the request, buffers its body and rewrites its headers; `origin` adds the
+//!    client's address for the nodes; `session` remembers which state a browser has seen, so that
+//!    no other node shows it an older one.
+//! 4. `forward` tries nodes until one gives an answer or the deadline passes, over the connection
+//!    that requests share (`trunk_slot`, `leaderboard_app_http::mux`) or over a separate one (`client`);
+//!    `tried` interprets their answers; `failover` ends tries that wait for a replaced leader;
+//!    `budget` limits retries; `reply` streams the answer to the client.
+//! 5. `nodes`, `node` and `health` track which nodes answer, from requests and from probes; `ejection`
+//!    holds the result for one node; `rotation` picks the next node; `cluster` keeps nodes of other
+//!    clusters out; `members` notices nodes that
+//!    join or leave the cluster.
+//! 6. `status` and `meters` serve `GET /lb/status`, `GET /lb/cluster` and `GET /lb/metrics`.
+//!    `launcher` connects to `leaderboard cluster`, if that has started the balancer.
+//! 7. `problem`: refusals that come from the balancer itself (RFC 9457).
+//!
+//! Deliberately not supported: HTTP/2, sticky sessions, and caching.
+
+mod budget;
+mod client;
+mod cluster;
+mod config;
+mod counters;
+mod ejection;
+mod failover;
+mod forward;
+#[cfg(any(feature = "fuzz", fuzzing))]
+pub mod fuzz;
+mod health;
+mod launcher;
+mod members;
+mod meters;
+mod mux_slot;
+mod node;
+mod nodes;
+mod origin;
+mod problem;
+mod reply;
+mod request;
+mod rotation;
+mod server;
+mod session;
+mod status;
+mod tried;
+mod tries;
+
+use std::future::Future;
+use std::net::SocketAddr;
+
+pub use config::{BalancerArgs, BalancerConfig, WritesTo};
+pub use leaderboard_app_http::address::{NodeAddress, NodeAddressError};
+use leaderboard_app_http::protection::{Authorities, Guard, HOW_TO_NAME_ONE, ProtectionError};
+use leaderboard_app_http::recorder;
+use raft_env::net::Listener;
+use tracing::info;
+
+/// Log filters depend on this name.
+const LOG_TARGET: &str = "leaderboard_app::balancer";
+
+/// Why the balancer could not start.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum BalancerError {
+    /// The options contradict each other.
+    #[error("{0}")]
+    Usage(String),
+    /// A file that the requested protection needs cannot be used.
+    #[error("{0}")]
+    Protection(String),
+    /// No nodes are configured.
+    #[error("no node to balance: name at least one with --nodes HOST:PORT,…")]
+    NoNodes,
+    /// One of the nodes is the balancer itself, which would forward requests to itself for ever.
+    #[error("{0} is the balancer's own address: take it out of --nodes")]
+    ListensOnNode(SocketAddr),
+    /// The balancer cannot listen on its address.
+    #[error("cannot listen on {address}: {source}; free the port or choose another with --listen")]
+    Listen {
+        /// The configured address.
+        address: SocketAddr,
+        /// The error of the operating system.
+        source: std::io::Error,
+    },
+}
+
+impl From<ProtectionError> for BalancerError {
+    fn from(error: ProtectionError) -> Self {
+        match error {
+            ProtectionError::OpenToOthers(_) => Self::Usage(error.to_string()),
+            ProtectionError::File(_) => Self::Protection(error.to_string()),
+        }
+    }
+}
+
+/// Loads the certificate authorities: required if a node speaks TLS, refused if none does.
+fn authorities(config: &BalancerConfig) -> Result<Option<Authorities>, BalancerError> {
+    let speaks_tls = config.nodes.iter().find(|node| node.speaks_tls());
+    let usage = |message| Err(BalancerError::Usage(message));
+    match (speaks_tls, &config.nodes_ca) {
+        (None, None) => Ok(None),
+        (Some(node), None) => usage(format!("{node} needs --nodes-ca FILE: {HOW_TO_NAME_ONE}")),
+        (None, Some(_)) => usage(
+            "--nodes-ca is for nodes with TLS: name them in --nodes as https://HOST:PORT"
+                .to_owned(),
+        ),
+        (Some(_), Some(file)) => {
+            Authorities::open(file).map(Some).map_err(|error| ProtectionError::from(error).into())
+        }
+    }
+}
+
+/// Runs the balancer until `shutdown` resolves, then finishes the requests in progress.
+///
+/// # Errors
+/// [`BalancerError`] if it cannot start. Once it listens, neither unreachable nodes nor misbehaving
+/// clients make it fail.
+pub async fn run(
+    args: BalancerArgs,
+    shutdown: impl Future<Output = ()> + Send,
+) -> Result<(), BalancerError> {
+    let (_, serving) = Balancer::bind(args.try_into()?).await?.serve(shutdown);
+    serving.await;
+    Ok(())
+}
+
+/// A balancer that is bound to its port and does not serve yet.
+#[derive(Debug)]
+pub struct Balancer {
+    config: BalancerConfig,
+    guard: Guard,
+    /// The authorities that sign the nodes' certificates, if nodes speak TLS.
+    authorities: Option<Authorities>,
+    listener: Listener,
+    address: SocketAddr,
+}
+
+// Nothing changes a balancer through a reference, so a panic cannot leave one half changed.
+impl std::panic::UnwindSafe for Balancer {}
+impl std::panic::RefUnwindSafe for Balancer {}
+
+impl Balancer {
+    /// Binds the listening port. Must run inside a tokio runtime.
+    ///
+    /// # Errors
+    /// [`BalancerError`]: there are no nodes, the balancer itself is among them, the port is taken,
+    /// or other machines can reach it and no option controls their access.
+    pub async fn bind(config: BalancerConfig) -> Result<Self, BalancerError> {
+        recorder::collect();
+        if config.nodes.is_empty() {
+            return Err(BalancerError::NoNodes);
+        }
+        let authorities = authorities(&config)?;
+        let listen_failed = |source| BalancerError::Listen { address: config.listen, source };
+        let listener = Listener::bind(config.listen).await.map_err(listen_failed)?;
+        let address = listener.local_addr();
+        if config.nodes.iter().any(|node| node.is(address)) {
+            return Err(BalancerError::ListensOnNode(address));
+        }
+        let guard = Guard::open(&config.protection, address)?;
+        Ok(Self { config, guard, authorities, listener, address })
+    }
+
+    /// The address that it listens on, with the actual port if port 0 was configured.
+    #[must_use]
+    pub fn address(&self) -> SocketAddr {
+        self.address
+    }
+
+    /// Returns the address and a future that serves until `shutdown` resolves, then drains.
+    pub fn serve<F>(self, shutdown: F) -> (SocketAddr, impl Future<Output = ()> + use<F>)
+    where
+        F: Future<Output = ()> + Send,
+    {
+        let address = self.address;
+        let serving = async move {
+            let nodes: Vec<&str> = self.config.nodes.iter().map(NodeAddress::as_str).collect();
+            info!(target: LOG_TARGET, %address, nodes = nodes.join(","), "balancer listens");
+            let socket = (self.listener, address);
+            server::serve(self.config, self.guard, self.authorities, socket, shutdown).await;
+            info!(target: LOG_TARGET, %address, "balancer stopped");
+        };
+        (address, serving)
+    }
+}

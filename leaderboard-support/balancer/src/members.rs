@@ -1,0 +1,423 @@
+//! The members of the cluster, which may change: nodes that join are used, and nodes that leave are
+//! not, without a restart. `--nodes` names those to begin with.
+//!
+//! *What is trusted:* a new address is used if more than half of the nodes that answer name it, it
+//! is on the machine to which they are connected for Raft, and the node there has the right number.
+//! Only then does it get requests, and with them API keys.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, SocketAddr, UdpSocket};
+use std::sync::Arc;
+
+use http::HeaderValue;
+use leaderboard_app_http::address::NodeAddress;
+use leaderboard_app_http::connector::Connector;
+use raft_env::resolver::Resolver;
+use serde::Deserialize;
+use serde_json::Value;
+use tokio::task::JoinSet;
+use tokio::time::sleep;
+use tracing::{info, warn};
+
+use super::client::NodeClient;
+use super::cluster::{Choice, UNCONFIRMED};
+use super::config::BalancerConfig;
+use super::health;
+use super::node::Node;
+use super::nodes::Nodes;
+use super::status::describe_itself;
+
+/// Log filters depend on this name.
+const LOG_TARGET: &str = "leaderboard_app::balancer::members";
+
+/// Maximum number of nodes in use. No cluster has that many members.
+const NODES_MAX: usize = 64;
+
+/// Follows the members, and probes all nodes in use.
+pub(crate) struct Members {
+    pub(crate) nodes: Arc<Nodes>,
+    pub(crate) client: NodeClient,
+    pub(crate) connector: Connector,
+    pub(crate) config: BalancerConfig,
+    /// The balancer's own address, which is never one of a node.
+    pub(crate) own: SocketAddr,
+}
+
+impl Members {
+    /// Runs for ever; dropping it stops the probes.
+    pub(crate) async fn follow(self) {
+        let mut probes = JoinSet::new();
+        for node in self.nodes.all().iter() {
+            probes.spawn(self.probe(node));
+        }
+        // Nodes of the configuration that have left, with their numbers.
+        let mut past = Vec::new();
+        let mut refused = BTreeMap::new();
+        let (mut is_told, mut is_warned) = (false, false);
+        loop {
+            sleep(5 * self.config.probe_interval).await;
+            while probes.try_join_next().is_some() {}
+            let all = self.nodes.all();
+            let (mut used, mut left): (Vec<_>, Vec<_>) = (all.to_vec(), Vec::new());
+            past.retain(|(address, _)| !all.iter().any(|node| node.address() == address));
+            let choice = self.nodes.choice();
+            let told = self.ask(&all, choice.as_ref()).await;
+            // The members of a stranger would outvote the balancer's own nodes for good.
+            let Some(told) = told.filter(|told| self.confirm(choice.as_ref(), told)) else {
+                let has_id = all.iter().any(|node| node.cluster_id().is_some());
+                if has_id && !std::mem::replace(&mut is_warned, true) {
+                    warn!(target: LOG_TARGET, "refusing writes and linearizable reads: {UNCONFIRMED}");
+                }
+                continue;
+            };
+            if told.asked > 0 && told.descriptions.is_empty() && !is_told {
+                is_told = true;
+                info!(
+                    target: LOG_TARGET, "the nodes do not name the members: if they need an API key, set --nodes-key"
+                );
+            }
+            // A node that was replaced is a member again; and if nothing answers any more, the beginning
+            // is as good as anything.
+            let is_back = |id: &Option<u64>| {
+                let is_used = used.iter().any(|node| node.id() == *id);
+                told.asked == 0 || !is_used && id.is_some_and(|id| told.is_member(id))
+            };
+            let back: Vec<_> = past.extract_if(.., |(_, id)| is_back(id)).collect();
+            for (address, id) in back {
+                used.push(Arc::new(Node::new(address, &self.connector, id)));
+            }
+            self.add(&told, &all, &mut used, &mut left, &mut refused).await;
+            // A node in --nodes may turn out to be one that was found under another name.
+            let mut ids = BTreeSet::new();
+            let is_twin = |node: &mut Arc<Node>| told.id_of(node).is_some_and(|id| !ids.insert(id));
+            left.extend(used.extract_if(.., is_twin));
+            let is_gone = |node: &Arc<Node>| node.id().is_some_and(|id| told.has_left(id));
+            if !used.iter().all(is_gone) {
+                left.extend(used.extract_if(.., |node| is_gone(node)));
+            }
+            for node in &left {
+                info!(target: LOG_TARGET, node = %node.address(), "not using a node that is no longer a member");
+                node.leave();
+                if self.config.nodes.contains(node.address()) {
+                    past.push((node.address().clone(), node.id()));
+                }
+            }
+            for node in used.iter().filter(|node| !all.iter().any(|old| Arc::ptr_eq(old, node))) {
+                probes.spawn(self.probe(node));
+            }
+            if !left.is_empty() || used.len() > all.len() {
+                self.nodes.replace(used);
+            }
+        }
+    }
+
+    /// Whether the cluster that has named these members is confirmed, or no node has an id.
+    fn confirm(&self, asked: Option<&Choice>, told: &MemberReports) -> bool {
+        let Some(Choice { id, is_confirmed }) = asked.cloned() else {
+            return self.nodes.all().iter().all(|node| node.cluster_id().is_none());
+        };
+        if !is_confirmed {
+            self.nodes.hear_members(&id, |address| told.has_member_at(address));
+        }
+        self.nodes.choice() == Some(Choice { id, is_confirmed: true })
+    }
+
+    /// Adds members that are not in use yet. `left` gets the nodes that they replace, and `refused`
+    /// why others cannot be used.
+    async fn add(
+        &self,
+        told: &MemberReports,
+        all: &[Arc<Node>],
+        used: &mut Vec<Arc<Node>>,
+        left: &mut Vec<Arc<Node>>,
+        refused: &mut BTreeMap<u64, String>,
+    ) {
+        let places = told.places();
+        refused.retain(|id, _| places.iter().any(|place| place.id == *id));
+        for place in places {
+            let is_it = |node: &Arc<Node>| node.id() == Some(place.id);
+            let is_used = |node: &Arc<Node>| {
+                told.id_of(node) == Some(place.id)
+                    || node.address().authority().as_str() == authority(&place.http)
+            };
+            if used.iter().any(is_used) || used.len() >= NODES_MAX {
+                continue;
+            }
+            match self.find(&place, all).await {
+                Ok(node) => {
+                    refused.remove(&place.id);
+                    left.extend(used.extract_if(.., |node| is_it(node)));
+                    info!(target: LOG_TARGET, node = %node.address(), id = place.id, "using a member of the cluster");
+                    used.push(Arc::new(node));
+                }
+                Err(why) => {
+                    if refused.get(&place.id) != Some(&why) {
+                        let MemberAddresses { id, http, .. } = place;
+                        warn!(target: LOG_TARGET, node = http, id, why, "not using a member of the cluster");
+                        refused.insert(id, why);
+                    }
+                }
+            }
+        }
+    }
+
+    fn probe(&self, node: &Arc<Node>) -> impl Future<Output = ()> + Send + use<> {
+        health::probe(
+            Arc::clone(node),
+            Arc::clone(&self.nodes),
+            self.client.clone(),
+            self.config.clone(),
+        )
+    }
+
+    /// Asks all nodes that answer who the members are.
+    /// `None` if the nodes will have an id, and none is known yet: a stranger that changed the list
+    /// now could be half of it later.
+    async fn ask(&self, all: &[Arc<Node>], choice: Option<&Choice>) -> Option<MemberReports> {
+        let (mut answers, mut asked) = (JoinSet::new(), 0);
+        for node in all.iter().filter(|node| node.is_healthy()) {
+            asked += 1;
+            if node.id().is_none() {
+                continue; // It is no node of a version that can tell.
+            }
+            let (address, client) = (node.address().clone(), self.client.clone());
+            let (key, limit) = (self.config.nodes_key.clone(), self.config.probe_timeout);
+            let cluster = choice.map(|choice| choice.id.clone());
+            answers.spawn(async move {
+                describe_itself(&address, &client, key, cluster, limit).await.ok()
+            });
+        }
+        let answers = answers.join_all().await;
+        if choice.is_none() && answers.iter().flatten().any(|it| it.get("cluster_id").is_some()) {
+            return None;
+        }
+        // A node that does not know its cluster yet may be describing another one.
+        let is_unsure = |it: &Value| it.get("cluster_id") == Some(&Value::Null);
+        let read = |it| {
+            Some(it).filter(|it| !is_unsure(it)).and_then(|it| serde_json::from_value(it).ok())
+        };
+        let descriptions = answers.into_iter().flatten().filter_map(read).collect();
+        Some(MemberReports { cluster: choice.map(|it| it.id.clone()), asked, descriptions })
+    }
+
+    /// Whether this is the address of the balancer itself, which would forward requests to itself.
+    fn is_own(&self, address: &NodeAddress, ip: IpAddr) -> bool {
+        let is_here = || UdpSocket::bind((ip, 0)).is_ok();
+        address.authority().port_u16() == Some(self.own.port())
+            && (ip == self.own.ip() || self.own.ip().is_unspecified() && is_here())
+    }
+
+    /// The node at this place, if it may be used.
+    async fn find(&self, place: &MemberAddresses, all: &[Arc<Node>]) -> Result<Node, String> {
+        let all_speak_tls = self.config.nodes.iter().all(NodeAddress::speaks_tls);
+        let with_scheme = match all_speak_tls && !place.http.contains("://") {
+            true => format!("https://{}", place.http),
+            false => place.http.clone(),
+        };
+        let address: NodeAddress =
+            with_scheme.parse().map_err(|_| "its HTTP address is malformed".to_owned())?;
+        if all_speak_tls && !address.speaks_tls() {
+            return Err("it does not use TLS, and the nodes in --nodes do".to_owned());
+        }
+        let resolver = self.connector.resolver();
+        let (http, raft) = tokio::join!(
+            resolve(resolver, address.authority().as_str()),
+            resolve(resolver, &place.raft)
+        );
+        let (http, raft) = (http?, raft?);
+        if !http.iter().any(|ip| raft.contains(ip)) {
+            return Err(format!(
+                "its HTTP address is not on the machine of its Raft address {}: correct its \
+                 --advertise-http, or add the address to --nodes",
+                place.raft
+            ));
+        }
+        let is_here = all.iter().any(|node| is_loopback(node.address()));
+        if http.iter().any(|ip| self.is_own(&address, *ip))
+            || !http.iter().all(|ip| may_be_a_node(*ip, is_here))
+        {
+            return Err("no node can have this HTTP address: set its --advertise-http".to_owned());
+        }
+        let node = Node::new(address, &self.connector, None);
+        health::check(&node, &self.nodes, &self.client, self.config.probe_timeout).await?;
+        match node.id() {
+            Some(id) if id == place.id => Ok(node),
+            _ => Err("another server answers at its HTTP address".to_owned()),
+        }
+    }
+}
+
+/// The part of `GET /v1/cluster` that is used here.
+#[derive(Debug, Deserialize)]
+struct Description {
+    members: Vec<Member>,
+    #[serde(default)]
+    links: Vec<Link>,
+}
+
+#[derive(Debug, Deserialize)]
+struct Member {
+    id: u64,
+    http: Option<String>,
+}
+
+#[derive(Debug, Deserialize)]
+struct Link {
+    id: u64,
+    address: String,
+    connected: bool,
+}
+
+/// The addresses of a member: for HTTP, and the one at which other members are connected to it.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct MemberAddresses {
+    id: u64,
+    http: String,
+    raft: String,
+}
+
+fn authority(http: &str) -> &str {
+    http.split_once("://").map_or(http, |(_, authority)| authority)
+}
+
+/// The descriptions of the members by the nodes that answer.
+#[derive(Debug)]
+struct MemberReports {
+    /// The id of the cluster that they describe. Earlier releases have none.
+    cluster: Option<HeaderValue>,
+    /// The number of nodes that answer probes. Some may not have described the cluster.
+    asked: usize,
+    descriptions: Vec<Description>,
+}
+
+impl MemberReports {
+    /// The number of a node that is up and known to be of this cluster. Any other may be a stranger
+    /// that has no cluster id yet, and must not take the place of the member with its number.
+    fn id_of(&self, node: &Node) -> Option<u64> {
+        let is_known = self.cluster.is_some() || !self.descriptions.is_empty();
+        node.id()
+            .filter(|_| is_known && !node.is_down() && node.claim().id() == self.cluster.as_ref())
+    }
+
+    fn is_majority(&self, count: usize) -> bool {
+        2 * count > self.asked
+    }
+
+    /// The places on which more than half of the nodes agree.
+    fn places(&self) -> Vec<MemberAddresses> {
+        let mut votes = BTreeMap::<MemberAddresses, usize>::new();
+        for Description { members, links } in &self.descriptions {
+            let places = members.iter().filter_map(|Member { id, http }| {
+                let link = links.iter().find(|link| link.id == *id && link.connected)?;
+                Some(MemberAddresses { id: *id, http: http.clone()?, raft: link.address.clone() })
+            });
+            // A node has one vote, even if it repeats itself.
+            let mut places: Vec<_> = places.collect();
+            places.sort_unstable();
+            places.dedup();
+            places.into_iter().for_each(|place| *votes.entry(place).or_default() += 1);
+        }
+        let agreed = votes.into_iter().filter(|(_, votes)| self.is_majority(*votes));
+        agreed.map(|(place, _)| place).take(NODES_MAX).collect()
+    }
+
+    /// Whether more than half of the nodes say that this one is a member.
+    fn is_member(&self, id: u64) -> bool {
+        let has = |it: &&Description| it.members.iter().any(|member| member.id == id);
+        self.is_majority(self.descriptions.iter().filter(has).count())
+    }
+
+    /// Whether more than half of the nodes say that a member has this HTTP address.
+    fn has_member_at(&self, address: &NodeAddress) -> bool {
+        let is_it =
+            |it: &Member| it.http.as_deref().map(authority) == Some(address.authority().as_str());
+        let has = |it: &&Description| it.members.iter().any(is_it);
+        self.is_majority(self.descriptions.iter().filter(has).count())
+    }
+
+    /// Whether more than half of the nodes say that this one is not a member.
+    fn has_left(&self, id: u64) -> bool {
+        let lacks = |it: &&Description| it.members.iter().all(|member| member.id != id);
+        self.is_majority(self.descriptions.iter().filter(lacks).count())
+    }
+}
+
+async fn resolve(resolver: &Resolver, address: &str) -> Result<Vec<IpAddr>, String> {
+    let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
+    let found = resolver.resolve(host).await.map_err(|error| error.to_string())?;
+    Ok(found.iter().map(|address| address.ip().to_canonical()).collect())
+}
+
+fn is_loopback(address: &NodeAddress) -> bool {
+    let host = address.authority().host().trim_matches(['[', ']']);
+    host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
+}
+
+/// Whether a node can be at this address. Machines in a cloud answer their own questions at a
+/// link-local address.
+fn may_be_a_node(ip: IpAddr, is_here: bool) -> bool {
+    let is_special = match ip {
+        IpAddr::V4(ip) => ip.is_link_local() || ip.is_broadcast(),
+        IpAddr::V6(ip) => ip.is_unicast_link_local(),
+    };
+    !is_special && !ip.is_unspecified() && !ip.is_multicast() && (is_here || !ip.is_loopback())
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    fn told(asked: usize, descriptions: Vec<Value>) -> MemberReports {
+        let read = |it| serde_json::from_value(it).unwrap();
+        let descriptions = descriptions.into_iter().map(read).collect();
+        MemberReports { cluster: None, asked, descriptions }
+    }
+
+    fn says(id: u64, http: &str, connected: bool) -> Value {
+        let link = json!({ "id": id, "address": "a:7", "connected": connected });
+        json!({ "members": [{ "id": id, "http": http }], "links": [link, link] })
+    }
+
+    #[test]
+    fn more_than_half_must_name_the_same_address() {
+        let found = |asked, descriptions| {
+            let places = told(asked, descriptions).places();
+            places.into_iter().map(|place| place.http).collect::<Vec<_>>()
+        };
+        let (right, wrong) = (says(4, "a:8", true), says(4, "b:80", true));
+        assert_eq!(found(3, vec![right.clone(), wrong.clone(), right.clone()]), ["a:8"]);
+        assert_eq!(found(1, vec![right.clone()]), ["a:8"]);
+        let nothing: [&str; 0] = [];
+        assert_eq!(found(2, vec![right.clone(), wrong.clone()]), nothing);
+        assert_eq!(found(3, vec![right]), nothing, "the others have not said anything");
+        assert_eq!(found(1, vec![says(4, "a:8", false)]), nothing, "nobody has reached it");
+        let mut twice = wrong;
+        twice["members"] = json!([{ "id": 4, "http": "b:80" }, { "id": 4, "http": "b:80" }]);
+        assert_eq!(found(2, vec![twice]), nothing);
+    }
+
+    #[test]
+    fn one_node_cannot_remove_another() {
+        let (with, without) = (says(1, "a:8", true), says(2, "a:9", true));
+        assert!(told(3, vec![without.clone(), with.clone(), without.clone()]).has_left(1));
+        assert!(!told(3, vec![without.clone(), with.clone(), with]).has_left(1));
+        assert!(!told(2, vec![without]).has_left(1));
+        assert!(!told(0, vec![]).has_left(1));
+        assert!(told(1, vec![says(1, "a:8", true)]).is_member(1) && !told(0, vec![]).is_member(1));
+    }
+
+    #[test]
+    fn some_addresses_are_never_those_of_a_node() {
+        let may_be = |ip: &str, is_here| may_be_a_node(ip.parse().unwrap(), is_here);
+        for ip in ["0.0.0.0", "224.0.0.1", "255.255.255.255", "169.254.1.1", "fe80::1", "::"] {
+            assert!(!may_be(ip, true), "{ip}");
+        }
+        for ip in ["10.0.0.4", "203.0.113.9", "fd00::4"] {
+            assert!(may_be(ip, false), "{ip}");
+        }
+        assert!(may_be("127.0.0.1", true) && !may_be("127.0.0.1", false));
+        assert!(may_be("::1", true) && !may_be("::1", false));
+    }
+}

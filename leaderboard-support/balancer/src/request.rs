@@ -1,0 +1,424 @@
+//! Requests of clients as the balancer forwards them: checked, buffered, with rewritten headers.
+
+use std::fmt::Display;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::time::Duration;
+
+use bytes::{Bytes, BytesMut};
+use http::header::{
+    ACCEPT, CONNECTION, CONTENT_LENGTH, EXPECT, HOST, HeaderMap, HeaderName, HeaderValue,
+};
+use http::uri::PathAndQuery;
+use http::{Method, Request, Version, request};
+use http_body_util::BodyExt;
+use hyper::body::Body;
+use leaderboard_app_http::duration::parse_request_timeout;
+use leaderboard_app_http::headers::{
+    CONSISTENCY, IDEMPOTENCY_KEY, RAFT_CLUSTER, REQUEST_TIMEOUT, UNCONFIRMED_SUFFIX,
+    UNKNOWN_CLUSTER,
+};
+use leaderboard_app_http::keyed_hash::KeyedHash;
+use leaderboard_app_http::routes;
+use leaderboard_app_http::routes::Kind;
+use tokio::time::{Instant, timeout_at};
+
+use super::cluster::{Choice, NO_CLUSTER};
+use super::config::BalancerConfig;
+use super::origin::Origin;
+use super::problem::{Code, Problem};
+use super::session::Session;
+
+const ALLOWED_METHODS: &str = "GET, HEAD, POST, PUT, PATCH, DELETE, OPTIONS";
+
+/// A client's request, ready to be sent to any node any number of times.
+#[derive(Debug)]
+pub(crate) struct ClientRequest {
+    pub(crate) method: Method,
+    kind: Kind,
+    pub(crate) target: PathAndQuery,
+    /// End-to-end headers and the balancer's own, without the time limit of a try.
+    pub(crate) headers: HeaderMap,
+    pub(crate) body: Bytes,
+    deadline: Instant,
+    /// The idempotency key that the balancer added to a write without one.
+    pub(crate) given_key: Option<HeaderValue>,
+    /// The state that the sending browser has seen.
+    pub(crate) session: Option<Session>,
+    /// Whether the balancer sends nodes its time limit. If the client's own limit is malformed, it
+    /// forwards that instead, and the nodes refuse it in the API's format.
+    pub(crate) announces_timeout: bool,
+    /// The client has named a cluster. It may be a balancer that takes this one for its node.
+    pub(crate) names_cluster: bool,
+    _lease: Lease,
+}
+
+impl ClientRequest {
+    /// Whether the request may change something, so that sending it twice needs an idempotency key.
+    pub(crate) fn is_write(&self) -> bool {
+        matches!(self.kind, Kind::Write | Kind::Upload | Kind::Order)
+    }
+
+    /// Whether the request is a write, or asks whether writes can be served.
+    fn needs_confirmed_cluster(&self) -> bool {
+        self.is_write() || self.target == leaderboard_app_http::routes::READYZ.pattern
+    }
+
+    /// Whether the leader answers the request with less work than other nodes.
+    pub(crate) fn is_for_leader(&self) -> bool {
+        let parameters = || self.target.query().into_iter().flat_map(|query| query.split('&'));
+        self.is_write()
+            || self.headers.get(CONSISTENCY).is_some_and(|level| level == "leader")
+            || parameters().any(|parameter| parameter == "consistency=leader")
+    }
+
+    /// Has only the nodes of this cluster accept the request, unless the client has named one.
+    pub(crate) fn aim_at(&mut self, choice: Option<Choice>) {
+        let cluster = match choice {
+            _ if self.names_cluster => return,
+            None => UNKNOWN_CLUSTER,
+            Some(Choice { id, is_confirmed: true }) => id,
+            Some(_) if self.needs_confirmed_cluster() => NO_CLUSTER,
+            Some(Choice { id, .. }) => {
+                HeaderValue::from_bytes(&[id.as_bytes(), UNCONFIRMED_SUFFIX].concat())
+                    .unwrap_or(NO_CLUSTER)
+            }
+        };
+        self.headers.insert(RAFT_CLUSTER, cluster);
+    }
+
+    /// Whether it was last aimed at a cluster that may be a stranger.
+    pub(crate) fn is_unconfirmed(&self) -> bool {
+        self.headers.get(RAFT_CLUSTER).is_some_and(|it| it.as_bytes().ends_with(UNCONFIRMED_SUFFIX))
+    }
+
+    /// The time until the deadline.
+    pub(crate) fn time_left(&self) -> Duration {
+        self.deadline.saturating_duration_since(Instant::now())
+    }
+
+    /// Whether the answer may go on for as long as the client listens.
+    pub(crate) fn wants_stream(&self) -> bool {
+        let accepted = self.headers.get(ACCEPT).map(HeaderValue::as_bytes);
+        self.kind == Kind::Stream
+            || accepted.is_some_and(|accepted| accepted.starts_with(b"text/event-stream"))
+    }
+
+    /// Whether the request imports a file, which takes longer than other writes.
+    pub(crate) fn brings_file(&self) -> bool {
+        self.kind == Kind::Upload
+    }
+
+    /// Whether sending it twice is harmless.
+    pub(crate) fn may_be_sent_twice(&self) -> bool {
+        match self.kind {
+            Kind::Read | Kind::Stream => true,
+            Kind::Write | Kind::Upload => self.headers.contains_key(IDEMPOTENCY_KEY),
+            Kind::Order => false,
+        }
+    }
+}
+
+/// Checks a request and reads its body.
+///
+/// # Errors
+/// The refusal, when the request may not be forwarded; no node has seen it.
+pub(crate) async fn admit<B>(
+    request: Request<B>,
+    origin: &Origin,
+    config: &BalancerConfig,
+    bodies: &Arc<Bodies>,
+    keys: &Keys,
+) -> Result<ClientRequest, Problem>
+where
+    B: Body<Data = Bytes, Error: Display> + Unpin,
+{
+    let (parts, body) = request.into_parts();
+    let (target, host) = check_head(&parts)?;
+    let asked = asked_timeout(&parts.headers);
+    let limit = match asked {
+        TimeoutHeader::Valid(limit) => limit.min(config.request_timeout),
+        TimeoutHeader::Missing | TimeoutHeader::Invalid => config.request_timeout,
+    };
+    let deadline = Instant::now() + limit;
+
+    let mut lease = Lease::new(Arc::clone(bodies));
+    let reading = read_body(body, config.body_bytes_max, &mut lease);
+    let body = match timeout_at(deadline, reading).await {
+        Ok(body) => body?,
+        Err(_) => {
+            let detail = format!("the body did not arrive within {limit:?}");
+            return Err(Problem::new(Code::SlowRequest, detail));
+        }
+    };
+
+    let mut headers = parts.headers;
+    remove_hop_by_hop(&mut headers);
+    for name in [CONTENT_LENGTH, EXPECT, HOST] {
+        headers.remove(name);
+    }
+    origin.tell(&mut headers, host);
+    let kind = routes::find(target.path()).kind(&parts.method);
+    let needs_key = matches!(kind, Kind::Write | Kind::Upload);
+    let given_key = match needs_key && !headers.contains_key(IDEMPOTENCY_KEY) {
+        true => Some(keys.next()),
+        false => None,
+    };
+    if let Some(key) = &given_key {
+        headers.insert(IDEMPOTENCY_KEY, key.clone());
+    }
+    let session = Session::of(&headers, origin.peer);
+    if let Some(session) = &session
+        && matches!(kind, Kind::Read | Kind::Stream)
+    {
+        session.tell(&mut headers);
+    }
+    Ok(ClientRequest {
+        method: parts.method,
+        kind,
+        target,
+        names_cluster: headers.contains_key(RAFT_CLUSTER),
+        headers,
+        body,
+        deadline,
+        given_key,
+        session,
+        announces_timeout: asked != TimeoutHeader::Invalid,
+        _lease: lease,
+    })
+}
+
+/// Rejects requests that the parser accepts but a gateway must not forward, because they have no
+/// path or not exactly one host.
+fn check_head(parts: &request::Parts) -> Result<(PathAndQuery, Option<HeaderValue>), Problem> {
+    if parts.method == Method::CONNECT || parts.method == Method::TRACE {
+        let detail = format!("{} is not forwarded", parts.method);
+        return Err(Problem::method(ALLOWED_METHODS, detail).closing());
+    }
+    let malformed = |detail| Problem::new(Code::MalformedRequest, detail).closing();
+    let mut hosts = parts.headers.get_all(HOST).iter();
+    let host = hosts.next();
+    if hosts.next().is_some() || (host.is_none() && parts.version == Version::HTTP_11) {
+        return Err(malformed("a request has exactly one Host header"));
+    }
+    // In a target like `http://host/path` the host overrides the header (RFC 9112 §3.2.2).
+    let target_host = parts.uri.authority().map(|host| HeaderValue::from_str(host.as_str()));
+    let host = match target_host {
+        Some(host) => Some(host.map_err(|_| malformed("the target's host is malformed"))?),
+        None => host.cloned(),
+    };
+    match parts.uri.path_and_query() {
+        Some(target) if target.as_str().starts_with('/') => Ok((target.clone(), host)),
+        _ => Err(malformed("the target of a request is a path, as in /top_n_scores?n=10")),
+    }
+}
+
+/// The value of the header `Request-Timeout`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum TimeoutHeader {
+    Missing,
+    Valid(Duration),
+    Invalid,
+}
+
+fn asked_timeout(headers: &HeaderMap) -> TimeoutHeader {
+    let mut values = headers.get_all(REQUEST_TIMEOUT).iter();
+    match (values.next(), values.next()) {
+        (None, _) => TimeoutHeader::Missing,
+        (Some(value), None) => {
+            let limit = value.to_str().ok().and_then(parse_request_timeout);
+            limit.map_or(TimeoutHeader::Invalid, TimeoutHeader::Valid)
+        }
+        (Some(_), Some(_)) => TimeoutHeader::Invalid,
+    }
+}
+
+async fn read_body<B>(mut body: B, max: usize, lease: &mut Lease) -> Result<Bytes, Problem>
+where
+    B: Body<Data = Bytes, Error: Display> + Unpin,
+{
+    let too_large =
+        || Problem::new(Code::BodyTooLarge, format!("a request body has at most {max} bytes"));
+    if body.size_hint().lower() > max as u64 {
+        return Err(too_large());
+    }
+    let mut all = BytesMut::new();
+    while let Some(frame) = body.frame().await {
+        let frame = frame.map_err(|error| {
+            let detail = format!("the body is malformed or incomplete: {error}");
+            Problem::new(Code::IncompleteBody, detail)
+        })?;
+        // Trailers are not forwarded.
+        let Ok(data) = frame.into_data() else {
+            continue;
+        };
+        if all.len() + data.len() > max {
+            return Err(too_large());
+        }
+        if !lease.grow(data.len()) {
+            let detail = "too many request bodies are being held; try again in a second";
+            return Err(Problem::new(Code::Overloaded, detail));
+        }
+        all.extend_from_slice(&data);
+    }
+    Ok(all.freeze())
+}
+
+/// Whether a header concerns one connection only (RFC 9110 §7.6.1), even if `Connection` does not
+/// name it.
+fn is_hop_by_hop(name: &HeaderName) -> bool {
+    matches!(
+        name.as_str(),
+        "connection"
+            | "keep-alive"
+            | "proxy-authenticate"
+            | "proxy-authorization"
+            | "proxy-connection"
+            | "te"
+            | "trailer"
+            | "transfer-encoding"
+            | "upgrade"
+    )
+}
+
+/// Removes headers that concern only the connection of this message.
+pub(crate) fn remove_hop_by_hop(headers: &mut HeaderMap) {
+    if !headers.keys().any(is_hop_by_hop) {
+        return; // As for most messages. Comparing names is cheaper than hashing them.
+    }
+    let names: Vec<HeaderName> = headers
+        .get_all(CONNECTION)
+        .iter()
+        .flat_map(|value| value.as_bytes().split(|byte| *byte == b','))
+        .filter_map(|name| HeaderName::from_bytes(name.trim_ascii()).ok())
+        .chain(headers.keys().filter(|name| is_hop_by_hop(name)).cloned())
+        .collect();
+    for name in names {
+        headers.remove(name);
+    }
+}
+
+/// Generates idempotency keys for writes that have none. Two writes must never share a key by
+/// chance: nodes would take the second for a repetition of the first, and not count it. Nobody may
+/// be able to guess the next key and use it first.
+///
+/// So a key is the hash of a counter, by SipHash with a secret that is new at every start. Random
+/// bits from the system for each key would cost more than the rest of the work.
+#[derive(Debug, Default)]
+pub(crate) struct Keys {
+    secrets: [KeyedHash; 2],
+    given: AtomicU64,
+}
+
+impl Keys {
+    fn next(&self) -> HeaderValue {
+        let number = self.given.fetch_add(1, Ordering::Relaxed);
+        let [high, low] = self.secrets.each_ref().map(|secret| secret.hash_one(number));
+        let mut key = *b"lb-00000000000000000000000000000000";
+        let bits = u128::from(high) << 64 | u128::from(low);
+        for (at, digit) in key[3..].iter_mut().enumerate() {
+            *digit = b"0123456789abcdef"[(bits >> (4 * at)) as usize & 0xf];
+        }
+        HeaderValue::from_bytes(&key).expect("hexadecimal digits")
+    }
+}
+
+/// The bytes of all request bodies that are held, and their limit.
+#[derive(Debug)]
+pub(crate) struct Bodies {
+    held: AtomicUsize,
+    bytes_max: usize,
+}
+
+impl Bodies {
+    pub(crate) fn new(bytes_max: usize) -> Arc<Self> {
+        Arc::new(Self { held: AtomicUsize::new(0), bytes_max })
+    }
+}
+
+/// One body's share of the limit. It grows with the received bytes, not with the announced length,
+/// so that clients which only announce a body take nothing from others.
+#[derive(Debug)]
+struct Lease {
+    bodies: Arc<Bodies>,
+    bytes: usize,
+}
+
+impl Lease {
+    fn new(bodies: Arc<Bodies>) -> Self {
+        Self { bodies, bytes: 0 }
+    }
+
+    fn grow(&mut self, bytes: usize) -> bool {
+        self.bytes += bytes;
+        self.bodies.held.fetch_add(bytes, Ordering::Relaxed) + bytes <= self.bodies.bytes_max
+    }
+}
+
+impl Drop for Lease {
+    fn drop(&mut self) {
+        self.bodies.held.fetch_sub(self.bytes, Ordering::Relaxed);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn hop_by_hop_headers_go_also_those_that_connection_names() {
+        let mut headers = HeaderMap::new();
+        for (name, value) in [
+            ("connection", "close, X-Private"),
+            ("connection", "é, x-other"),
+            ("x-private", "1"),
+            ("x-other", "1"),
+            ("keep-alive", "timeout=5"),
+            ("te", "trailers"),
+            ("upgrade", "websocket"),
+            ("x-kept", "1"),
+        ] {
+            headers.append(name, value.parse().unwrap());
+        }
+        remove_hop_by_hop(&mut headers);
+        assert_eq!(headers.keys().map(HeaderName::as_str).collect::<Vec<_>>(), ["x-kept"]);
+    }
+
+    #[test]
+    fn a_timeout_is_taken_only_when_it_is_clear() {
+        let asked = |values: &[&str]| {
+            let mut headers = HeaderMap::new();
+            for value in values {
+                headers.append(REQUEST_TIMEOUT, value.parse().unwrap());
+            }
+            asked_timeout(&headers)
+        };
+        assert_eq!(asked(&[]), TimeoutHeader::Missing);
+        assert_eq!(asked(&["800ms"]), TimeoutHeader::Valid(Duration::from_millis(800)));
+        for nonsense in [&["soon"][..], &["0ms"], &["1s", "2s"], &[""]] {
+            assert_eq!(asked(nonsense), TimeoutHeader::Invalid);
+        }
+    }
+
+    #[test]
+    fn keys_differ_and_are_long_enough() {
+        let keys = Keys::default();
+        let keys: std::collections::HashSet<_> =
+            (0..1000).map(|_| keys.next().to_str().unwrap().to_owned()).collect();
+        assert_eq!(keys.len(), 1000);
+        assert!(keys.iter().all(|key| key.len() == 35 && key.starts_with("lb-")));
+    }
+
+    #[test]
+    fn bodies_share_a_bound_and_give_back() {
+        let bodies = Bodies::new(100);
+        let mut first = Lease::new(Arc::clone(&bodies));
+        let mut second = Lease::new(Arc::clone(&bodies));
+        assert!(first.grow(60));
+        assert!(!second.grow(60));
+        drop(second);
+        assert!(first.grow(40));
+        drop(first);
+        assert_eq!(bodies.held.load(Ordering::Relaxed), 0);
+    }
+}

@@ -1,0 +1,221 @@
+//! The balancer's side of client connections: checks access, and forwards or answers requests.
+
+use std::future::Future;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use http::header::{AUTHORIZATION, CONTENT_TYPE};
+use http::{HeaderValue, Request, Response};
+use hyper::body::Incoming;
+use leaderboard_app_http::connection::exchange::Watched;
+use leaderboard_app_http::connection::framing::FramingError;
+use leaderboard_app_http::connector::Connector;
+use leaderboard_app_http::headers::REQUEST_ID;
+use leaderboard_app_http::protection::{Authorities, Guard, preflight_answer};
+use leaderboard_app_http::routes::BalancerPath;
+use leaderboard_app_http::server::{Handler, Limits};
+use leaderboard_app_http::{request_id, routes, server};
+use raft_env::net::Listener;
+use raft_env::resolver::Resolver;
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+use tracing::{Instrument as _, debug_span};
+
+use super::client::NodeClient;
+use super::config::BalancerConfig;
+use super::counters::Counted;
+use super::forward::Forwarder;
+use super::launcher;
+use super::members::Members;
+use super::nodes::Nodes;
+use super::origin::Origin;
+use super::problem::{self, Problem};
+use super::reply::ReplyBody;
+use super::request::{self, Bodies, Keys};
+use super::status::Status;
+
+/// Log filters depend on this name.
+const LOG_TARGET: &str = "leaderboard_app::balancer::server";
+
+/// The number of headers that the balancer adds to a write.
+const ADDED_HEADERS: usize = 7;
+
+/// The state that all connections share.
+#[derive(Debug)]
+struct Shared {
+    config: BalancerConfig,
+    forwarder: Arc<Forwarder>,
+    status: Status,
+    guard: Arc<Guard>,
+    bodies: Arc<Bodies>,
+    keys: Keys,
+    /// Turns true when the balancer stops.
+    stopping: watch::Receiver<bool>,
+}
+
+/// Serves until `shutdown` resolves, then lets requests in progress finish.
+pub(crate) async fn serve(
+    config: BalancerConfig,
+    guard: Guard,
+    authorities: Option<Authorities>,
+    (listener, address): (Listener, SocketAddr),
+    shutdown: impl Future<Output = ()> + Send,
+) {
+    // Dropping the set at the end stops its tasks.
+    let mut followers = JoinSet::new();
+    if let Some(authorities) = &authorities {
+        followers.spawn(authorities.clone().follow());
+    }
+    // A request goes on to the next node while the first look-up of a name is slow.
+    let resolver = Resolver::new(config.connect_timeout);
+    let connector = Connector::with_resolver(resolver, config.connect_timeout, authorities);
+    let nodes = Arc::new(Nodes::new(&config.nodes, &connector, config.slow_start));
+    let client = NodeClient::new(connector.clone());
+    let members = Members {
+        nodes: Arc::clone(&nodes),
+        client: client.clone(),
+        connector,
+        config: config.clone(),
+        own: address,
+    };
+    followers.spawn(members.follow());
+    let stop = watch::Sender::new(false);
+    let guard = Arc::new(guard);
+    let limits = Limits {
+        connections_max: config.connections_max as usize,
+        head_timeout: config.head_read_timeout,
+        head_bytes_max: config.head_bytes_max,
+        drain_timeout: config.drain_timeout,
+    };
+    let shared = Arc::new(Shared {
+        forwarder: Arc::new(Forwarder::new(nodes, client, &config)),
+        status: Status::new(&config),
+        guard: Arc::clone(&guard),
+        bodies: Bodies::new(config.bodies_bytes_max),
+        keys: Keys::default(),
+        stopping: stop.subscribe(),
+        config,
+    });
+    // Not all of `shared`: the drain lasts until nothing watches `stop`.
+    let (forwarder, timeout) = (Arc::clone(&shared.forwarder), shared.config.probe_timeout);
+    followers.spawn(async move { forwarder.watch_leader(timeout).await });
+    let client = move |client| ClientHandler::new(&shared, client);
+    server::serve(listener, guard, limits, client, stop, shutdown).await;
+}
+
+/// Answers one client.
+#[derive(Clone)]
+struct ClientHandler(Arc<Connected>);
+
+/// Counts a client as connected until dropped.
+struct Connected {
+    shared: Arc<Shared>,
+    origin: Origin,
+}
+
+impl ClientHandler {
+    fn new(shared: &Arc<Shared>, client: SocketAddr) -> Self {
+        shared.status.counters().connections.fetch_add(1, Ordering::Relaxed);
+        let origin = Origin::new(client, shared.guard.scheme(), shared.guard.proxies());
+        Self(Arc::new(Connected { shared: Arc::clone(shared), origin }))
+    }
+}
+
+impl Drop for Connected {
+    fn drop(&mut self) {
+        self.shared.status.counters().connections.fetch_sub(1, Ordering::Relaxed);
+    }
+}
+
+impl Handler for ClientHandler {
+    const IS_BALANCER: bool = true;
+    type Body = ReplyBody;
+
+    async fn answer(
+        &self,
+        mut request: Request<Watched<Incoming>>,
+        refusal: Option<FramingError>,
+    ) -> Response<ReplyBody> {
+        let Connected { shared, origin } = &*self.0;
+        request.headers_mut().reserve(ADDED_HEADERS);
+        // The nodes get the id too, so that a request can be followed through all logs.
+        let id = request_id::settle(request.headers_mut());
+        let (method, path) = (request.method(), request.uri().path());
+        let span = debug_span!(target: LOG_TARGET, "request", %method, path, id = id.to_str().unwrap_or_default());
+        let visit = shared.guard.visit(&request);
+        let mut response = match visit.only_asks() {
+            true => preflight_answer(),
+            false => answer(shared, request, origin, refusal).instrument(span).await,
+        };
+        response.headers_mut().insert(REQUEST_ID, id);
+        visit.mark(response.headers_mut());
+        response
+    }
+}
+
+async fn answer(
+    shared: &Shared,
+    request: Request<Watched<Incoming>>,
+    origin: &Origin,
+    refusal: Option<FramingError>,
+) -> Response<ReplyBody> {
+    let counters = shared.status.counters();
+    let path = request.uri().path();
+    if let Some(refusal) = refusal {
+        return Problem::new(refusal.code(), refusal.to_string())
+            .closing()
+            .response()
+            .map(ReplyBody::from);
+    }
+    let own = BalancerPath::find(path);
+    // Nodes check access too, but those that listen only on this machine may have no keys.
+    let (scope, is_probe) = match own {
+        Some(own) => (Some(own.scope(request.method())), false),
+        None => {
+            let route = routes::find(path);
+            (route.scope(request.method()), route.is_probe(request.method()))
+        }
+    };
+    if !is_probe && let Err(denied) = shared.guard.admit(origin.peer.ip(), request.headers(), scope)
+    {
+        return problem::denied(denied).map(ReplyBody::from);
+    }
+    // Rare futures are boxed, because each request would have to move their bytes.
+    if let Some(socket) = &shared.config.launcher
+        && let Some(BalancerPath::Launcher(order)) = own
+    {
+        let is_open = !shared.guard.has_keys();
+        return Box::pin(launcher::answer(socket, order, &request, origin.peer.ip(), is_open))
+            .await
+            .map(ReplyBody::from);
+    }
+    if let Some(own) = own {
+        let answer = shared.status.answer(own, &request, &shared.forwarder);
+        return Box::pin(answer).await.map(ReplyBody::from);
+    }
+    counters.requests.fetch_add(1, Ordering::Relaxed);
+    let _counted = Counted::new(&counters.in_flight);
+    let key = request.headers().get(AUTHORIZATION).cloned();
+    match request::admit(request, origin, &shared.config, &shared.bodies, &shared.keys).await {
+        Ok(mut request) => {
+            let answer = shared.forwarder.forward(&mut request).await;
+            let kind = answer.headers().get(CONTENT_TYPE).map(HeaderValue::as_bytes);
+            if kind.is_none_or(|kind| !kind.starts_with(b"text/event-stream")) {
+                return answer;
+            }
+            // Event streams end at shutdown, and when their key is revoked. Clients then reconnect,
+            // maybe to another balancer.
+            let mut stopping = shared.stopping.clone();
+            let taken_back = shared.guard.taken_back(key, scope);
+            let end = async move {
+                tokio::select! {
+                    _ = stopping.wait_for(|stopping| *stopping) => {}
+                    () = taken_back => {}
+                }
+            };
+            answer.map(|body| body.until(end))
+        }
+        Err(problem) => problem.response().map(ReplyBody::from),
+    }
+}

@@ -1,0 +1,316 @@
+//! Status of the balancer and the nodes, below `/lb/`.
+
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::header::{AUTHORIZATION, CACHE_CONTROL, CONTENT_TYPE};
+use http::{HeaderValue, Method, Request, Response, StatusCode};
+use http_body_util::{BodyExt, Limited};
+use leaderboard_app_http::address::NodeAddress;
+use leaderboard_app_http::routes::BalancerPath;
+use leaderboard_app_http::{recorder, routes};
+use serde::Serialize;
+use serde_json::Value;
+use tokio::sync::Mutex;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, timeout};
+
+use super::budget::{BudgetNow, WINDOW};
+use super::client::{NodeClient, describe};
+use super::config::BalancerConfig;
+use super::counters::Counters;
+use super::ejection::Availability;
+use super::forward::Forwarder;
+use super::problem::{Code, Problem};
+use super::{cluster, meters};
+
+/// Maximum bytes of a node's description of itself.
+const DESCRIPTION_BYTES_MAX: usize = 256 << 10;
+
+/// How long an overview is reused, so that more open pages do not mean more load for the nodes.
+const OVERVIEW_AGE_MAX: Duration = Duration::from_millis(200);
+
+/// Answers requests below `/lb/`.
+#[derive(Debug)]
+pub(crate) struct Status {
+    counters: Counters,
+    probe_timeout: Duration,
+    has_launcher: bool,
+    slow_start: Duration,
+    overview: Mutex<Option<Made>>,
+}
+
+/// An overview, and the API key that fetched it: nodes might refuse the request with another key.
+#[derive(Debug)]
+struct Made {
+    at: Instant,
+    with: Option<HeaderValue>,
+    overview: Bytes,
+}
+
+/// `GET /lb/status`.
+#[derive(Serialize)]
+struct StatusDocument {
+    nodes: Vec<NodeStatus>,
+    #[serde(flatten)]
+    balancer: BalancerStatus,
+}
+
+/// `GET /lb/cluster`.
+#[derive(Serialize)]
+struct Overview {
+    nodes: Vec<NodeOverview>,
+    balancer: BalancerStatus,
+}
+
+#[derive(Serialize)]
+struct BalancerStatus {
+    /// The cluster that the balancer serves.
+    cluster_id: Option<String>,
+    /// Whether enough nodes belong to it, so that it gets writes.
+    cluster_confirmed: bool,
+    uptime_ms: u64,
+    connections: usize,
+    in_flight: usize,
+    requests: u64,
+    retries: RetryCounts,
+    /// Whether a launcher accepts commands below `/lb/launcher`.
+    #[serde(skip_serializing_if = "is_false")]
+    launcher: bool,
+    retry_budget: RetryBudgetStatus,
+}
+
+#[derive(Serialize)]
+struct RetryCounts {
+    unreachable: u64,
+    broken: u64,
+    refused: u64,
+}
+
+/// Counts of the last `window_ms`, except for `denied`, which counts from the start.
+#[derive(Serialize)]
+struct RetryBudgetStatus {
+    window_ms: u64,
+    reads: BudgetNow,
+    writes: BudgetNow,
+}
+
+#[derive(Serialize)]
+struct NodeStatus {
+    address: String,
+    /// Whether requests are sent to it first.
+    healthy: bool,
+    place: Availability,
+    /// Relative to the share of the other nodes.
+    share: f64,
+    /// How long it has been healthy or not.
+    since_ms: u64,
+    /// How often it was taken out.
+    ejections: u64,
+    in_flight: usize,
+    tries: u64,
+    failures: u64,
+    last_error: Option<String>,
+    cluster_id: Option<String>,
+    /// Whether it belongs to another cluster.
+    foreign: bool,
+}
+
+#[derive(Serialize)]
+struct NodeOverview {
+    address: String,
+    /// Whether it described itself just now.
+    reachable: bool,
+    /// Whether requests are sent to it first.
+    healthy: bool,
+    /// How long it has been healthy or not.
+    since_ms: u64,
+    /// Whether it belongs to another cluster.
+    foreign: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    cluster: Option<Value>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    error: Option<String>,
+}
+
+impl Status {
+    pub(crate) fn new(config: &BalancerConfig) -> Self {
+        Self {
+            counters: Counters::new(),
+            probe_timeout: config.probe_timeout,
+            slow_start: config.slow_start,
+            has_launcher: config.launcher.is_some(),
+            overview: Mutex::new(None),
+        }
+    }
+
+    pub(crate) fn counters(&self) -> &Counters {
+        &self.counters
+    }
+
+    /// The answer to a request below `/lb/`.
+    pub(crate) async fn answer<B>(
+        &self,
+        own: BalancerPath<'_>,
+        request: &Request<B>,
+        forwarder: &Forwarder,
+    ) -> Response<Bytes> {
+        let (method, path) = (request.method(), request.uri().path());
+        match own {
+            BalancerPath::Launcher(_) | BalancerPath::Unknown => {
+                let detail = "below /lb/ there are /lb/status, /lb/cluster and /lb/metrics";
+                Problem::new(Code::UnknownPath, detail).response()
+            }
+            _ if method != Method::GET && method != Method::HEAD => {
+                Problem::method("GET, HEAD", format!("{path} can only be read")).response()
+            }
+            BalancerPath::Status => json(self.status(forwarder)),
+            BalancerPath::Cluster => {
+                json(self.overview(forwarder, request.headers().get(AUTHORIZATION)).await)
+            }
+            BalancerPath::Metrics => document(
+                recorder::MEDIA_TYPE,
+                meters::render(&self.counters, forwarder, self.slow_start),
+            ),
+        }
+    }
+
+    fn status(&self, forwarder: &Forwarder) -> Bytes {
+        let all = forwarder.nodes().all();
+        let nodes = all.iter().map(|node| {
+            let now = node.snapshot(self.slow_start);
+            NodeStatus {
+                address: node.address().to_string(),
+                healthy: now.is_healthy(),
+                place: now.ejection.place,
+                share: now.share,
+                since_ms: milliseconds(now.since),
+                ejections: now.ejection.ejections,
+                in_flight: now.in_flight,
+                tries: now.tries,
+                failures: now.failures,
+                last_error: now.ejection.last_error,
+                cluster_id: node.cluster_id(),
+                foreign: forwarder.nodes().is_foreign(node),
+            }
+        });
+        let document = StatusDocument { nodes: nodes.collect(), balancer: self.own(forwarder) };
+        encode(&document)
+    }
+
+    /// Asks all nodes to describe themselves. Requests with the same key that arrive in the
+    /// meantime wait for this overview and share it.
+    async fn overview(&self, forwarder: &Forwarder, key: Option<&HeaderValue>) -> Bytes {
+        let mut last = self.overview.lock().await;
+        if let Some(made) = &*last
+            && made.at.elapsed() < OVERVIEW_AGE_MAX
+            && made.with.as_ref() == key
+        {
+            return made.overview.clone();
+        }
+        let (all, mut asked) = (forwarder.nodes().all(), JoinSet::new());
+        for (index, node) in all.iter().enumerate() {
+            let (address, client) = (node.address().clone(), forwarder.client().clone());
+            let (limit, key) = (self.probe_timeout, key.cloned());
+            let cluster = forwarder.nodes().cluster();
+            asked.spawn(async move {
+                (index, describe_itself(&address, &client, key, cluster, limit).await)
+            });
+        }
+        let mut said: Vec<_> = asked.join_all().await;
+        said.sort_by_key(|(index, _)| *index);
+        let nodes = all.iter().zip(said).map(|(node, (_, said))| {
+            let now = node.snapshot(self.slow_start);
+            NodeOverview {
+                address: node.address().to_string(),
+                reachable: said.is_ok(),
+                healthy: now.is_healthy(),
+                since_ms: milliseconds(now.since),
+                foreign: forwarder.nodes().is_foreign(node),
+                error: said.as_ref().err().cloned(),
+                cluster: said.ok(),
+            }
+        });
+        let overview = Overview { nodes: nodes.collect(), balancer: self.own(forwarder) };
+        let overview = encode(&overview);
+        let (at, with) = (Instant::now(), key.cloned());
+        *last = Some(Made { at, with, overview: overview.clone() });
+        overview
+    }
+
+    fn own(&self, forwarder: &Forwarder) -> BalancerStatus {
+        let retries = forwarder.retries();
+        let (budgets, now) = (forwarder.budgets(), Instant::now());
+        BalancerStatus {
+            cluster_id: forwarder.nodes().cluster().as_ref().map(cluster::text),
+            cluster_confirmed: forwarder.nodes().choice().is_some_and(|it| it.is_confirmed),
+            uptime_ms: milliseconds(self.counters.started.elapsed()),
+            connections: self.counters.connections.load(Ordering::Relaxed),
+            in_flight: self.counters.in_flight.load(Ordering::Relaxed),
+            requests: self.counters.requests.load(Ordering::Relaxed),
+            retries: RetryCounts {
+                unreachable: retries.unreachable.load(Ordering::Relaxed),
+                broken: retries.broken.load(Ordering::Relaxed),
+                refused: retries.refused.load(Ordering::Relaxed),
+            },
+            launcher: self.has_launcher,
+            retry_budget: RetryBudgetStatus {
+                window_ms: milliseconds(WINDOW),
+                reads: budgets.reads.look(now),
+                writes: budgets.writes.look(now),
+            },
+        }
+    }
+}
+
+/// Requests `GET /v1/cluster` from a node, which must belong to `cluster` if that is given.
+pub(crate) async fn describe_itself(
+    node: &NodeAddress,
+    client: &NodeClient,
+    key: Option<HeaderValue>,
+    cluster: Option<HeaderValue>,
+    limit: Duration,
+) -> Result<Value, String> {
+    let asking = async {
+        let answer = client
+            .get(node, routes::CLUSTER.pattern, key, cluster)
+            .await
+            .map_err(|error| describe(&error))?;
+        if answer.status() == StatusCode::MISDIRECTED_REQUEST {
+            return Err(cluster::FOREIGN.to_owned());
+        }
+        if answer.status() != StatusCode::OK {
+            return Err(format!("/v1/cluster was answered with {}", answer.status()));
+        }
+        let body = Limited::new(answer.into_body(), DESCRIPTION_BYTES_MAX).collect().await;
+        let body = body.map_err(|error| format!("/v1/cluster broke off: {error}"))?.to_bytes();
+        serde_json::from_slice(&body).map_err(|error| format!("/v1/cluster is not JSON: {error}"))
+    };
+    let answered = timeout(limit, asking).await;
+    answered.unwrap_or_else(|_| Err(format!("no answer within {limit:?}")))
+}
+
+fn is_false(value: &bool) -> bool {
+    !value
+}
+
+pub(crate) fn json(body: Bytes) -> Response<Bytes> {
+    document("application/json", body)
+}
+
+fn document(media_type: &'static str, body: Bytes) -> Response<Bytes> {
+    let mut response = Response::new(body);
+    let headers = response.headers_mut();
+    headers.insert(CONTENT_TYPE, HeaderValue::from_static(media_type));
+    headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
+    response
+}
+
+fn encode(document: &impl Serialize) -> Bytes {
+    serde_json::to_vec(document).expect("only plain fields and string keys").into()
+}
+
+fn milliseconds(duration: Duration) -> u64 {
+    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
+}

@@ -1,0 +1,6 @@
+//! Connections of clients: limits, framing and closing, below and beside the HTTP parser.
+
+pub mod exchange;
+pub mod framing;
+pub mod slots;
+pub mod stream;

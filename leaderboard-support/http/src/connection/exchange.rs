@@ -1,0 +1,146 @@
+//! The exchange of a request and its answer on one connection: how much of the request was read.
+//!
+//! One task reads, answers and closes a connection, so relaxed atomic operations are enough.
+
+use std::pin::Pin;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::task::{Context, Poll, ready};
+
+use http::header::{CONNECTION, EXPECT};
+use http::{HeaderMap, HeaderValue, Request};
+use hyper::body::{Body, Frame, SizeHint};
+use hyper::upgrade::OnUpgrade;
+
+use super::framing::{FramingError, REFUSED_TARGET};
+
+/// Shared by the [stream](super::stream::ClientStream) of a client and the handler of its requests.
+#[derive(Clone, Debug, Default)]
+pub struct Exchange(Arc<Flags>);
+
+#[derive(Debug, Default)]
+struct Flags {
+    /// The request was not read to its end.
+    unfinished: AtomicBool,
+    /// There may be unread bytes: of that request, or after it.
+    unread: AtomicBool,
+    /// The client has sent only the head, and waits for `100 Continue`, which it has not got yet.
+    withheld: AtomicBool,
+    /// Why the last request was refused.
+    refusal: OnceLock<FramingError>,
+    /// The connection has switched from HTTP to another protocol.
+    upgraded: AtomicBool,
+    /// An upgrade that the client has asked for, and the server has not accepted.
+    declined: Mutex<Option<OnUpgrade>>,
+}
+
+impl Exchange {
+    /// Why the client's request was refused, if this request replaces it.
+    pub fn refusal<B>(&self, request: &Request<B>) -> Option<FramingError> {
+        let refusal = self.0.refusal.get().copied();
+        refusal.filter(|_| request.uri().path() == REFUSED_TARGET)
+    }
+
+    /// Tracks how much of this request is read.
+    pub fn watch<B: Body>(&self, mut request: Request<B>) -> Request<Watched<B>> {
+        if let Some(upgrade) = request.extensions_mut().remove() {
+            *self.0.declined.lock().unwrap_or_else(PoisonError::into_inner) = Some(upgrade);
+        }
+        let waits = |value: &HeaderValue| value.as_bytes().eq_ignore_ascii_case(b"100-continue");
+        let withheld = request.headers().get(EXPECT).is_some_and(waits);
+        let has_body = !request.body().is_end_stream();
+        self.0.unfinished.store(has_body, Ordering::Relaxed);
+        self.0.unread.store(has_body, Ordering::Relaxed);
+        self.0.withheld.store(withheld, Ordering::Relaxed);
+        if self.refusal(&request).is_some() {
+            self.head_was_refused();
+        }
+        request.map(|body| Watched { body, exchange: self.clone() })
+    }
+
+    /// If the request was not read to its end, makes this the last answer on the connection, with
+    /// `Connection: close`.
+    pub(crate) fn close_after(&self, headers: &mut HeaderMap) {
+        if self.is_unfinished() {
+            headers.insert(CONNECTION, HeaderValue::from_static("close"));
+        }
+    }
+
+    /// Whether the request was not read to its end.
+    pub(crate) fn is_unfinished(&self) -> bool {
+        self.0.unfinished.load(Ordering::Relaxed)
+    }
+
+    /// Marks the last request as malformed, so that its end is unknown.
+    pub(crate) fn head_was_refused(&self) {
+        self.0.unfinished.store(true, Ordering::Relaxed);
+        self.more_has_come();
+    }
+
+    pub fn refuse(&self, refusal: FramingError) {
+        // This is set only once: nothing passes after a refusal.
+        let _ = self.0.refusal.set(refusal);
+    }
+
+    /// Marks the connection as switched to another protocol.
+    pub fn upgrade(&self) {
+        self.0.upgraded.store(true, Ordering::Relaxed);
+    }
+
+    pub(crate) fn is_upgraded(&self) -> bool {
+        self.0.upgraded.load(Ordering::Relaxed)
+    }
+
+    /// The upgrade that the client has asked for, and the server has not accepted.
+    pub(crate) fn take_declined(&self) -> Option<OnUpgrade> {
+        self.0.declined.lock().unwrap_or_else(PoisonError::into_inner).take()
+    }
+
+    pub(crate) fn more_has_come(&self) {
+        self.0.unread.store(true, Ordering::Relaxed);
+        self.0.withheld.store(false, Ordering::Relaxed);
+    }
+
+    fn end_was_read(&self) {
+        self.0.unfinished.store(false, Ordering::Relaxed);
+        self.0.unread.store(false, Ordering::Relaxed);
+    }
+
+    /// Whether the client may send more than has arrived already.
+    pub(crate) fn more_will_come(&self) -> bool {
+        self.0.unread.load(Ordering::Relaxed) && !self.0.withheld.load(Ordering::Relaxed)
+    }
+}
+
+/// A request's body that tracks how much of it is read.
+#[derive(Debug)]
+pub struct Watched<B> {
+    body: B,
+    exchange: Exchange,
+}
+
+impl<B: Body + Unpin> Body for Watched<B> {
+    type Data = B::Data;
+    type Error = B::Error;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<B::Data>, B::Error>>> {
+        // The body is wanted, so the parser sends `100 Continue` to a client that waits for it.
+        self.exchange.0.withheld.store(false, Ordering::Relaxed);
+        let frame = ready!(Pin::new(&mut self.body).poll_frame(cx));
+        if frame.is_none() || self.body.is_end_stream() {
+            self.exchange.end_was_read();
+        }
+        Poll::Ready(frame)
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.body.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.body.size_hint()
+    }
+}

@@ -1,0 +1,277 @@
+//! The limit on connections. If all slots are taken, the longest idle connection is closed.
+//!
+//! An idle connection costs a client next to nothing, so it must not keep others out. A connection
+//! is idle when it has no complete request: before the first one, between two, or in the middle of
+//! one that does not end. Requests in progress are never cut off for this.
+
+use std::any::Any;
+use std::collections::HashMap;
+use std::future::Future;
+use std::pin::Pin;
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use http_body::{Body, Frame, SizeHint};
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
+use tokio::time::{Instant, timeout};
+
+use super::exchange::Exchange;
+
+/// How long a connection may stay idle at least, after it was accepted or its last answer was sent.
+const GRACE: Duration = Duration::from_secs(1);
+
+/// How often to look for an idle connection when all slots are taken.
+const LOOK_INTERVAL: Duration = Duration::from_millis(50);
+
+/// The slots of a server.
+#[derive(Debug)]
+pub(crate) struct ConnectionLimit {
+    free: Arc<Semaphore>,
+    grace: Duration,
+    began: Instant,
+    arrivals: AtomicU64,
+    taken: Mutex<HashMap<u64, Arc<Connection>>>,
+}
+
+/// The connection in a slot.
+#[derive(Debug)]
+struct Connection {
+    /// Requests without a complete answer, and answers that wait for the client to read on.
+    busy: AtomicUsize,
+    /// A connection is not busy while its client still has to send the rest of a request.
+    exchange: Exchange,
+    /// Milliseconds since the limit was created.
+    idle_since: AtomicU64,
+    leave: Notify,
+}
+
+/// The slot of one connection, until it is dropped.
+#[derive(Debug)]
+pub struct Slot {
+    number: u64,
+    connection: Arc<Connection>,
+    limit: Arc<ConnectionLimit>,
+    _free: OwnedSemaphorePermit,
+    _held: Box<dyn Any + Send + Sync>,
+}
+
+impl ConnectionLimit {
+    pub(crate) fn new(count: usize) -> Arc<Self> {
+        Self::with_grace(count, GRACE)
+    }
+
+    fn with_grace(count: usize, grace: Duration) -> Arc<Self> {
+        Arc::new(Self {
+            free: Arc::new(Semaphore::new(count.min(Semaphore::MAX_PERMITS))),
+            grace,
+            began: Instant::now(),
+            arrivals: AtomicU64::new(0),
+            taken: Mutex::default(),
+        })
+    }
+
+    /// Waits for a slot for an accepted connection. The slot keeps `held` until it is dropped.
+    pub(crate) async fn take(self: &Arc<Self>, held: impl Any + Send + Sync) -> Arc<Slot> {
+        let free = loop {
+            let free = Arc::clone(&self.free);
+            if let Ok(free) = free.try_acquire_owned() {
+                break free;
+            }
+            self.ask_the_idlest_to_leave();
+            let free = Arc::clone(&self.free).acquire_owned();
+            if let Ok(free) = timeout(LOOK_INTERVAL, free).await {
+                break free.expect("the semaphore is never closed");
+            }
+        };
+        let number = self.arrivals.fetch_add(1, Ordering::Relaxed);
+        let connection = Arc::new(Connection {
+            busy: AtomicUsize::new(0),
+            exchange: Exchange::default(),
+            idle_since: AtomicU64::new(self.now()),
+            leave: Notify::new(),
+        });
+        self.taken().insert(number, Arc::clone(&connection));
+        Arc::new(Slot {
+            number,
+            connection,
+            limit: Arc::clone(self),
+            _free: free,
+            _held: Box::new(held),
+        })
+    }
+
+    /// Asks the longest idle connection to close, unless it was busy a moment ago.
+    fn ask_the_idlest_to_leave(&self) {
+        let grace = u64::try_from(self.grace.as_millis()).unwrap_or(u64::MAX);
+        let Some(latest) = self.now().checked_sub(grace) else { return };
+        let taken = self.taken();
+        let idle = taken.iter().filter(|(_, connection)| connection.is_idle());
+        let since = idle
+            .map(|(number, connection)| (connection.idle_since.load(Ordering::Relaxed), number));
+        if let Some((since, number)) = since.min()
+            && since <= latest
+        {
+            taken[number].leave.notify_one();
+        }
+    }
+
+    fn now(&self) -> u64 {
+        u64::try_from(self.began.elapsed().as_millis()).unwrap_or(u64::MAX)
+    }
+
+    fn taken(&self) -> MutexGuard<'_, HashMap<u64, Arc<Connection>>> {
+        // No code panics between two related changes.
+        self.taken.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Connection {
+    fn is_idle(&self) -> bool {
+        self.busy.load(Ordering::Relaxed) == 0 || self.exchange.is_unfinished()
+    }
+}
+
+impl Slot {
+    /// The progress of the client's request.
+    pub fn exchange(&self) -> &Exchange {
+        &self.connection.exchange
+    }
+
+    /// Serves the connection until it ends, or until it is idle and another one needs its slot.
+    pub async fn serve(self: Arc<Self>, connection: impl Future<Output = ()>) {
+        tokio::select! {
+            // The connection comes first: bytes that have arrived by now make it busy.
+            biased;
+            () = connection => {}
+            () = self.is_given_up() => tracing::debug!(target: "leaderboard_app::places", "an idle connection makes room for another one"),
+        }
+    }
+
+    async fn is_given_up(&self) {
+        loop {
+            self.connection.leave.notified().await;
+            if self.connection.is_idle() {
+                return;
+            }
+        }
+    }
+
+    /// The connection is busy until the returned value is dropped.
+    pub fn busy(self: &Arc<Self>) -> Busy {
+        self.connection.idle_since.store(self.limit.now(), Ordering::Relaxed);
+        self.connection.busy.fetch_add(1, Ordering::Relaxed);
+        Busy(Arc::clone(self))
+    }
+}
+
+impl Drop for Slot {
+    fn drop(&mut self) {
+        self.limit.taken().remove(&self.number);
+    }
+}
+
+/// Keeps a connection busy until dropped.
+#[derive(Debug)]
+pub struct Busy(Arc<Slot>);
+
+impl Busy {
+    /// The body of the answer, which keeps the connection busy until it is sent.
+    pub(crate) fn until_sent<B>(self, body: B) -> BusyBody<B> {
+        BusyBody { body, _busy: self }
+    }
+}
+
+impl Drop for Busy {
+    fn drop(&mut self) {
+        let Slot { connection, limit, .. } = &*self.0;
+        connection.idle_since.store(limit.now(), Ordering::Relaxed);
+        connection.busy.fetch_sub(1, Ordering::Relaxed);
+    }
+}
+
+/// A body that keeps its connection busy.
+#[derive(Debug)]
+pub(crate) struct BusyBody<B> {
+    body: B,
+    _busy: Busy,
+}
+
+impl<B: Body + Unpin> Body for BusyBody<B> {
+    type Data = B::Data;
+    type Error = B::Error;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<B::Data>, B::Error>>> {
+        Pin::new(&mut self.body).poll_frame(cx)
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.body.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.body.size_hint()
+    }
+}
+
+#[cfg(test)]
+pub(crate) mod testing {
+    use super::*;
+
+    /// A slot for which no other connection waits.
+    pub(crate) async fn slot() -> Arc<Slot> {
+        ConnectionLimit::new(1).take(()).await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::pending;
+
+    use super::*;
+
+    const PATIENCE: Duration = Duration::from_secs(20);
+
+    async fn take(limit: &Arc<ConnectionLimit>) -> Arc<Slot> {
+        timeout(PATIENCE, limit.take(())).await.expect("a slot")
+    }
+
+    #[tokio::test]
+    async fn who_was_idle_for_longest_makes_room_and_nobody_who_is_busy() {
+        let limit = ConnectionLimit::with_grace(3, Duration::ZERO);
+        let (busy, second, third) = (take(&limit).await, take(&limit).await, take(&limit).await);
+        let request = busy.busy();
+        // The second one was answered only now.
+        let until_later = second.busy();
+        while limit.now() == third.connection.idle_since.load(Ordering::Relaxed) {
+            tokio::task::yield_now().await;
+        }
+        drop(until_later);
+        let serve = |slot: Arc<Slot>| tokio::spawn(slot.serve(pending()));
+        let [busy, second, third] = [busy, second, third].map(serve);
+        // Nobody serves the new ones, so they must not be asked to leave.
+        let _fourth = take(&limit).await.busy();
+        assert!(third.await.is_ok());
+        assert!(!busy.is_finished() && !second.is_finished());
+        let _fifth = take(&limit).await.busy();
+        assert!(second.await.is_ok());
+        drop(request);
+        let _sixth = take(&limit).await;
+        assert!(busy.await.is_ok(), "it is idle now");
+        assert_eq!(limit.taken().len(), 3, "who has left is forgotten");
+    }
+
+    #[tokio::test]
+    async fn who_has_just_come_may_stay() {
+        let limit = ConnectionLimit::with_grace(1, PATIENCE * 2);
+        let first = take(&limit).await;
+        limit.ask_the_idlest_to_leave();
+        assert!(timeout(Duration::ZERO, first.connection.leave.notified()).await.is_err());
+        drop(first);
+        take(&limit).await;
+    }
+}

@@ -1,0 +1,376 @@
+//! The stream of one client, below the HTTP parser. It checks the framing of requests, drops
+//! clients that stop reading, and closes without losing the last answer.
+//!
+//! *Closing.* A request may be answered before it was read to its end: its body is too large, its
+//! path does not exist, or its head is malformed. Then the connection cannot be used any more. If
+//! the server closed it immediately, the rest of the request would meet a closed socket: the
+//! client's system would get a reset, and discard the answer if the client has not read it yet (RFC
+//! 9112 §9.6). So the server closes the connection for writing only, and reads and discards the
+//! rest until the client closes too or one of two limits is reached.
+
+use std::future::Future as _;
+use std::io;
+use std::mem::MaybeUninit;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::time::Sleep;
+
+use super::exchange::Exchange;
+use super::framing::Gate;
+use super::slots::{Busy, Slot};
+
+/// Maximum bytes that are discarded after the last answer.
+const DISCARDED_BYTES_MAX: usize = 8 << 20;
+/// How long the server waits for these bytes.
+const DISCARD_TIMEOUT: Duration = Duration::from_secs(3);
+/// Bytes read at once.
+const READ_BYTES: usize = 8 << 10;
+
+/// A client's connection, in plaintext or TLS.
+#[derive(Debug)]
+pub struct ClientStream<S> {
+    stream: S,
+    gate: Gate,
+    exchange: Exchange,
+    write_timeout: Option<WriteTimeout>,
+    closing: Option<Closing>,
+}
+
+/// Ends a connection whose client has stopped reading for too long, because it keeps its slot.
+#[derive(Debug)]
+struct WriteTimeout {
+    limit: Duration,
+    slot: Arc<Slot>,
+    /// Runs while a write is blocked, and keeps the connection busy for that time.
+    stalled: Option<(Pin<Box<Sleep>>, Busy)>,
+}
+
+#[derive(Debug)]
+struct Closing {
+    discarded: usize,
+    timeout: Pin<Box<Sleep>>,
+}
+
+impl<S> ClientStream<S> {
+    pub fn new(stream: S, head_bytes_max: usize, exchange: Exchange) -> Self {
+        let gate = Gate::new(head_bytes_max);
+        Self { stream, gate, exchange, write_timeout: None, closing: None }
+    }
+
+    /// Ends the connection if the client does not read on within `limit`.
+    pub(crate) fn with_write_timeout(mut self, limit: Duration, slot: Arc<Slot>) -> Self {
+        self.write_timeout = Some(WriteTimeout { limit, slot, stalled: None });
+        self
+    }
+
+    /// Returns the result of a write, or an error if writing has been blocked for too long.
+    fn written<T>(
+        &mut self,
+        cx: &mut Context<'_>,
+        written: Poll<io::Result<T>>,
+    ) -> Poll<io::Result<T>> {
+        match &mut self.write_timeout {
+            Some(timeout) => timeout.check(cx, written),
+            None => written,
+        }
+    }
+}
+
+impl WriteTimeout {
+    fn check<T>(
+        &mut self,
+        cx: &mut Context<'_>,
+        written: Poll<io::Result<T>>,
+    ) -> Poll<io::Result<T>> {
+        if written.is_ready() {
+            self.stalled = None;
+            return written;
+        }
+        let (limit, slot) = (self.limit, &self.slot);
+        let stall = || (Box::pin(tokio::time::sleep(limit)), slot.busy());
+        let (timeout, _) = self.stalled.get_or_insert_with(stall);
+        ready!(timeout.as_mut().poll(cx));
+        Poll::Ready(Err(io::Error::new(io::ErrorKind::TimedOut, "the client does not read")))
+    }
+}
+
+impl<S: AsyncRead + Unpin> ClientStream<S> {
+    /// Reads the bytes that have arrived; returns how many, 0 at the end.
+    fn poll_take_in(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
+        // The buffer is on the stack, so an idle connection holds none, and nothing is zeroed.
+        let mut bytes = [const { MaybeUninit::uninit() }; READ_BYTES];
+        let mut read = ReadBuf::uninit(&mut bytes);
+        ready!(Pin::new(&mut self.stream).poll_read(cx, &mut read))?;
+        self.gate.buffer().extend_from_slice(read.filled());
+        if !read.filled().is_empty() {
+            self.exchange.more_has_come();
+        }
+        Poll::Ready(Ok(read.filled().len()))
+    }
+
+    /// Ready when the client has closed, a limit is reached, or there is nothing to wait for.
+    fn poll_discard(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        let closing = self.closing.get_or_insert_with(|| Closing {
+            discarded: 0,
+            timeout: Box::pin(tokio::time::sleep(DISCARD_TIMEOUT)),
+        });
+        if closing.timeout.as_mut().poll(cx).is_ready() {
+            return Poll::Ready(());
+        }
+        while self.closing.as_ref().is_some_and(|it| it.discarded < DISCARDED_BYTES_MAX) {
+            self.gate.buffer().clear();
+            match self.poll_take_in(cx) {
+                Poll::Ready(Ok(read @ 1..)) => {
+                    self.closing.iter_mut().for_each(|closing| closing.discarded += read);
+                }
+                Poll::Pending if self.exchange.more_will_come() => return Poll::Pending,
+                // The client has closed, properly or not; or it has nothing to send.
+                Poll::Ready(_) | Poll::Pending => break,
+            }
+        }
+        Poll::Ready(())
+    }
+}
+
+impl<S: AsyncRead + Unpin> AsyncRead for ClientStream<S> {
+    fn poll_read(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        to: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        let this = self.get_mut();
+        if this.exchange.is_upgraded() {
+            return match this.gate.pass_unjudged(to) {
+                true => Poll::Ready(Ok(())),
+                false => Pin::new(&mut this.stream).poll_read(cx, to),
+            };
+        }
+        loop {
+            let has_passed = this.gate.pass(to)?;
+            if let Some(refusal) = this.gate.refusal() {
+                this.exchange.refuse(refusal);
+            }
+            // At the end, only an incomplete head is held, which the parser does not need.
+            if has_passed || ready!(this.poll_take_in(cx))? == 0 {
+                return Poll::Ready(Ok(()));
+            }
+        }
+    }
+}
+
+impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for ClientStream<S> {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        let written = Pin::new(&mut self.stream).poll_write(cx, bytes);
+        self.written(cx, written)
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        pieces: &[io::IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        let written = Pin::new(&mut self.stream).poll_write_vectored(cx, pieces);
+        self.written(cx, written)
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        self.stream.is_write_vectored()
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        // TLS buffers data until it is flushed.
+        let flushed = Pin::new(&mut self.stream).poll_flush(cx);
+        self.written(cx, flushed)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        if self.closing.is_none() {
+            ready!(Pin::new(&mut self.stream).poll_shutdown(cx))?;
+        }
+        self.poll_discard(cx).map(Ok)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::poll_fn;
+
+    use bytes::Bytes;
+    use futures_util::stream::pending;
+    use http::header::{CONNECTION, EXPECT};
+    use http::{HeaderMap, Request};
+    use http_body_util::{BodyExt as _, Empty, Full, StreamBody};
+    use hyper::body::{Body, Frame};
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream};
+
+    use super::*;
+
+    const HEAD: &[u8] = b"POST / HTTP/1.1\r\nhost: a\r\ncontent-length: 100000000\r\n\r\n";
+
+    /// A connection on which a head and this much of a body have come, and its client.
+    async fn after_a_head(
+        body_bytes: usize,
+    ) -> (ClientStream<DuplexStream>, Exchange, DuplexStream) {
+        let (mut client, stream) = tokio::io::duplex(READ_BYTES);
+        let exchange = Exchange::default();
+        let mut connection = ClientStream::new(stream, 1024, exchange.clone());
+        client.write_all(HEAD).await.unwrap();
+        connection.read_exact(&mut [0; HEAD.len()]).await.unwrap();
+        client.write_all(&vec![b' '; body_bytes]).await.unwrap();
+        (connection, exchange, client)
+    }
+
+    fn request(expects: bool) -> Request<Full<Bytes>> {
+        let request = Request::post("/");
+        let request = if expects { request.header(EXPECT, "100-Continue") } else { request };
+        request.body(Full::from("body")).unwrap()
+    }
+
+    /// Whether the connection closes without waiting for the client.
+    async fn closes_at_once(connection: &mut ClientStream<DuplexStream>) -> bool {
+        let mut connection = Pin::new(connection);
+        poll_fn(|cx| Poll::Ready(connection.as_mut().poll_shutdown(cx).is_ready())).await
+    }
+
+    #[tokio::test]
+    async fn without_a_request_there_is_nothing_to_wait_for() {
+        let (_client, stream) = tokio::io::duplex(1);
+        assert!(closes_at_once(&mut ClientStream::new(stream, 1024, Exchange::default())).await);
+    }
+
+    #[tokio::test]
+    async fn a_request_that_was_read_to_its_end_is_not_waited_for() {
+        let (mut connection, exchange, _client) = after_a_head(0).await;
+        drop(exchange.watch(Request::get("/").body(Empty::<Bytes>::new()).unwrap()));
+        assert!(closes_at_once(&mut connection).await);
+
+        let (mut connection, exchange, _client) = after_a_head(4).await;
+        connection.read_exact(&mut [0; 4]).await.unwrap();
+        exchange.watch(request(true)).into_body().collect().await.unwrap();
+        let mut headers = HeaderMap::new();
+        exchange.close_after(&mut headers);
+        assert!(headers.is_empty());
+        assert!(closes_at_once(&mut connection).await);
+    }
+
+    #[tokio::test]
+    async fn the_next_request_may_come_before_the_answer() {
+        let (mut connection, exchange, mut client) = after_a_head(0).await;
+        exchange.watch(request(false)).into_body().collect().await.unwrap();
+        client.write_all(b"next").await.unwrap();
+        connection.read_exact(&mut [0; 4]).await.unwrap();
+        let mut headers = HeaderMap::new();
+        exchange.close_after(&mut headers);
+        assert!(headers.is_empty());
+    }
+
+    #[tokio::test]
+    async fn a_client_that_may_still_send_is_waited_for_until_it_closes() {
+        for body_bytes in [0, 1] {
+            let (mut connection, exchange, mut client) = after_a_head(body_bytes).await;
+            drop(exchange.watch(request(false)));
+            let mut headers = HeaderMap::new();
+            exchange.close_after(&mut headers);
+            assert_eq!(headers[CONNECTION], "close");
+            assert!(!closes_at_once(&mut connection).await);
+            // The client sees the end of the answer, and may send in spite of it.
+            assert_eq!(client.read(&mut [0]).await.unwrap(), 0);
+            client.write_all(&[b' '; READ_BYTES]).await.unwrap();
+            assert!(!closes_at_once(&mut connection).await);
+            drop(client);
+            assert!(closes_at_once(&mut connection).await);
+        }
+    }
+
+    #[tokio::test]
+    async fn a_client_that_waits_to_be_told_to_send_is_not_waited_for() {
+        let (mut connection, exchange, _client) = after_a_head(0).await;
+        drop(exchange.watch(request(true)));
+        let mut headers = HeaderMap::new();
+        exchange.close_after(&mut headers);
+        assert_eq!(headers[CONNECTION], "close");
+        assert!(closes_at_once(&mut connection).await);
+    }
+
+    #[tokio::test]
+    async fn a_client_that_sends_without_being_told_to_is_waited_for() {
+        let (mut connection, exchange, _client) = after_a_head(1).await;
+        drop(exchange.watch(request(true)));
+        assert!(!closes_at_once(&mut connection).await);
+
+        // The client was told to send, and has not begun yet.
+        let slow = StreamBody::new(pending::<io::Result<Frame<Bytes>>>());
+        let (mut connection, exchange, _client) = after_a_head(0).await;
+        let mut body = exchange.watch(request(true).map(|_| slow)).into_body();
+        assert!(poll_fn(|cx| Poll::Ready(Pin::new(&mut body).poll_frame(cx))).await.is_pending());
+        assert!(!closes_at_once(&mut connection).await);
+    }
+
+    #[tokio::test]
+    async fn a_head_that_was_refused_has_no_end() {
+        let (mut connection, exchange, _client) = after_a_head(0).await;
+        drop(exchange.watch(Request::get("/").body(Empty::<Bytes>::new()).unwrap()));
+        exchange.head_was_refused();
+        assert!(!closes_at_once(&mut connection).await);
+    }
+
+    #[tokio::test]
+    async fn what_is_thrown_away_is_bounded() {
+        let (mut connection, exchange, mut client) = after_a_head(0).await;
+        drop(exchange.watch(request(false)));
+        let sending = async {
+            let mut sent = 0;
+            while client.write_all(&[b' '; READ_BYTES]).await.is_ok() {
+                sent += READ_BYTES;
+            }
+            sent
+        };
+        let closing = async {
+            connection.shutdown().await.unwrap();
+            drop(connection);
+        };
+        let (sent, ()) = tokio::join!(sending, closing);
+        assert!((DISCARDED_BYTES_MAX..=DISCARDED_BYTES_MAX + READ_BYTES).contains(&sent));
+    }
+    #[tokio::test]
+    async fn only_who_stops_reading_is_given_up() {
+        let (mut client, server) = tokio::io::duplex(1);
+        let slot = super::super::slots::testing::slot().await;
+        let server = ClientStream::new(server, 1024, Exchange::default());
+        let mut server = server.with_write_timeout(Duration::from_secs(60 * 60), slot);
+        let mut read = [0; 3];
+        let (sent, received) =
+            tokio::join!(server.write_all(&[1; 3]), client.read_exact(&mut read));
+        assert!(sent.is_ok() && received.is_ok());
+        let timeout = server.write_timeout.as_mut().unwrap();
+        assert!(timeout.stalled.is_none(), "each byte that is taken begins a new wait");
+        timeout.limit = Duration::from_millis(1);
+        let sent = server.write_all(&[1; 2]).await;
+        assert_eq!(sent.unwrap_err().kind(), io::ErrorKind::TimedOut);
+    }
+
+    /// Trunks need this: their frames are not HTTP.
+    #[tokio::test]
+    async fn after_an_upgrade_everything_passes() {
+        let head = b"GET / HTTP/1.1\r\nHost: a\r\n\r\n";
+        let frames = b"\0\0\0\0\n\0\r\r\n";
+        let (mut client, stream) = tokio::io::duplex(READ_BYTES);
+        let exchange = Exchange::default();
+        let mut connection = ClientStream::new(stream, 1024, exchange.clone());
+        client.write_all(&[&head[..], &frames[..5]].concat()).await.unwrap();
+        connection.read_exact(&mut [0; 27]).await.unwrap();
+        exchange.upgrade();
+        client.write_all(&frames[5..]).await.unwrap();
+        let mut read = [0; 9];
+        connection.read_exact(&mut read).await.unwrap();
+        assert_eq!(&read, frames);
+    }
+}

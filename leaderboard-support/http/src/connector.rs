@@ -1,0 +1,126 @@
+//! Connections to nodes and balancers: in plaintext, or with TLS if the address says so. The
+//! certificate must then be from a trusted authority, for the host in the address. The balancer and
+//! the commands send all requests over these connections.
+
+use std::error::Error;
+use std::future::{Future, poll_fn};
+use std::io;
+use std::pin::Pin;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use http::Uri;
+use http::uri::{PathAndQuery, Scheme};
+use hyper_rustls::{DefaultServerNameResolver, MaybeHttpsStream, ResolveServerName as _};
+use hyper_util::client::legacy::connect::HttpConnector;
+use hyper_util::rt::TokioIo;
+use raft_env::net::{connect_any, network};
+use raft_env::resolver::Resolver;
+use tokio::time::timeout;
+use tokio_rustls::TlsConnector;
+use tower_service::Service;
+
+use crate::address::NodeAddress;
+use crate::protection::Authorities;
+#[cfg(target_os = "linux")]
+use crate::server::VANISHED_TIMEOUT;
+use crate::socket::Socket;
+
+/// How long a connection may be silent before the system asks the other machine for a sign of life,
+/// and then between these questions.
+const KEEPALIVE: Duration = Duration::from_secs(10);
+
+/// Opens connections. `HttpsConnector` of hyper-rustls has no time limit for the TLS handshake.
+#[derive(Clone, Debug)]
+pub struct Connector {
+    tcp: HttpConnector<Resolver>,
+    resolver: Resolver,
+    /// How long the other side may take to accept, and then for its part of the TLS handshake.
+    patience: Duration,
+    authorities: Option<Authorities>,
+}
+
+/// A connection for HTTP, in plaintext or TLS.
+pub type Wire = MaybeHttpsStream<TokioIo<Socket>>;
+
+impl Connector {
+    /// Without authorities there is no TLS. Waits for DNS as long as that takes.
+    pub fn new(patience: Duration, authorities: Option<Authorities>) -> Self {
+        Self::with_resolver(Resolver::new(Duration::MAX), patience, authorities)
+    }
+
+    pub fn with_resolver(
+        resolver: Resolver,
+        patience: Duration,
+        authorities: Option<Authorities>,
+    ) -> Self {
+        let mut tcp = HttpConnector::new_with_resolver(resolver.clone());
+        tcp.set_connect_timeout(Some(patience));
+        tcp.set_nodelay(true);
+        tcp.enforce_http(false);
+        // Notices that the other machine has vanished while it should send the rest of an answer.
+        tcp.set_keepalive(Some(KEEPALIVE));
+        tcp.set_keepalive_interval(Some(KEEPALIVE));
+        #[cfg(target_os = "linux")]
+        tcp.set_tcp_user_timeout(Some(VANISHED_TIMEOUT));
+        Self { tcp, resolver, patience, authorities }
+    }
+
+    pub fn resolver(&self) -> &Resolver {
+        &self.resolver
+    }
+
+    /// Connects to this address.
+    pub async fn connect(&self, address: &NodeAddress) -> io::Result<Wire> {
+        let mut connector = self.clone();
+        let uri = address.uri(PathAndQuery::from_static("/"));
+        poll_fn(|cx| connector.poll_ready(cx)).await.map_err(io::Error::other)?;
+        connector.call(uri).await.map_err(io::Error::other)
+    }
+
+    async fn dial(&mut self, uri: &Uri) -> Result<Socket, Box<dyn Error + Send + Sync>> {
+        let Some(network) = network() else {
+            return Ok(Socket::Tcp(self.tcp.call(uri.clone()).await?.into_inner()));
+        };
+        let hosts = self.resolver.resolve(uri.host().unwrap_or_default()).await?;
+        let usual_port = if uri.scheme() == Some(&Scheme::HTTPS) { 443 } else { 80 };
+        let port = uri.port_u16().unwrap_or(usual_port);
+        Ok(Socket::Simulated(connect_any(&*network, &hosts, port, self.patience).await?))
+    }
+}
+
+impl Service<Uri> for Connector {
+    type Response = Wire;
+    type Error = Box<dyn Error + Send + Sync>;
+    type Future = Pin<Box<dyn Future<Output = Result<Wire, Self::Error>> + Send>>;
+
+    fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
+        self.tcp.poll_ready(cx).map_err(Into::into)
+    }
+
+    fn call(&mut self, uri: Uri) -> Self::Future {
+        let mut this = self.clone();
+        Box::pin(async move {
+            let stream = TokioIo::new(this.dial(&uri).await?);
+            if uri.scheme() != Some(&Scheme::HTTPS) {
+                return Ok(stream.into());
+            }
+            let authorities = this.authorities.ok_or("no certificate authority is configured")?;
+            let connector = TlsConnector::from(authorities.current());
+            let name = DefaultServerNameResolver::default().resolve(&uri)?;
+            let shaking = timeout(this.patience, connector.connect(name, TokioIo::new(stream)));
+            let stream = shaking.await.map_err(|_| "no TLS handshake in time")?;
+            Ok(stream.map_err(|error| why_no_tls(&error))?.into())
+        })
+    }
+}
+
+/// Describes the most common mistake in plain words.
+fn why_no_tls(error: &io::Error) -> String {
+    let cause = error.get_ref().and_then(|cause| cause.downcast_ref::<rustls::Error>());
+    match cause {
+        Some(rustls::Error::InvalidMessage(_)) => "it does not speak TLS".to_owned(),
+        Some(cause) => cause.to_string(),
+        None => format!("no TLS handshake: {error}"),
+    }
+}

@@ -1,0 +1,42 @@
+//! The names of the HTTP headers that nodes and the balancer add to the standard ones.
+
+use http::{HeaderName, HeaderValue};
+
+pub const CONSISTENCY: HeaderName = HeaderName::from_static("consistency");
+pub const FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
+pub const FORWARDED_HOST: HeaderName = HeaderName::from_static("x-forwarded-host");
+pub const FORWARDED_PROTO: HeaderName = HeaderName::from_static("x-forwarded-proto");
+pub const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
+pub const IDEMPOTENCY_RECORDED: HeaderName = HeaderName::from_static("idempotency-recorded");
+pub const IDEMPOTENCY_REPLAYED: HeaderName = HeaderName::from_static("idempotency-replayed");
+pub const RAFT_CLUSTER: HeaderName = HeaderName::from_static("raft-cluster");
+pub const RAFT_INDEX: HeaderName = HeaderName::from_static("raft-index");
+pub const RAFT_LEADER: HeaderName = HeaderName::from_static("raft-leader");
+pub const RAFT_MIN_INDEX: HeaderName = HeaderName::from_static("raft-min-index");
+pub const RAFT_NODE: HeaderName = HeaderName::from_static("raft-node");
+pub const RAFT_TERM: HeaderName = HeaderName::from_static("raft-term");
+pub const REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
+pub const REQUEST_TIMEOUT: HeaderName = HeaderName::from_static("request-timeout");
+
+/// The [`RAFT_CLUSTER`] of a balancer that does not know its cluster yet. Nodes that know theirs
+/// refuse it, and so tell the balancer.
+pub const UNKNOWN_CLUSTER: HeaderValue = HeaderValue::from_static("unknown");
+
+/// The end of the [`RAFT_CLUSTER`] of a balancer that is not sure of the id before it.
+pub const UNCONFIRMED_SUFFIX: &[u8] = b";unconfirmed";
+
+/// The names in most messages on a trunk. Reading one of these needs no allocation.
+pub(crate) static USUAL: [HeaderName; 12] = [
+    CONSISTENCY,
+    FORWARDED_FOR,
+    FORWARDED_HOST,
+    FORWARDED_PROTO,
+    IDEMPOTENCY_KEY,
+    RAFT_CLUSTER,
+    RAFT_INDEX,
+    RAFT_LEADER,
+    RAFT_NODE,
+    RAFT_TERM,
+    REQUEST_ID,
+    REQUEST_TIMEOUT,
+];

@@ -1,0 +1,37 @@
+//! The HTTP layer that nodes, the balancer and the tools share. It knows neither Raft nor scores.
+//!
+//! | modules | contents |
+//! |---|---|
+//! | [`routes`], [`headers`], [`problem`], [`openapi`] | the vocabulary of the API, and its description |
+//! | [`server`], [`connection`], [`body`], [`request_id`] | the server: limits, strict framing, draining |
+//! | [`protection`] | access control: TLS, API keys, rate limits, CORS |
+//! | [`mux`] | one connection that multiplexes the balancer's requests to a node |
+//! | [`address`], [`connector`], [`pool`], [`socket`] | connections to a node |
+//! | [`byte_size`], [`duration`], [`integer`], [`threads`] | values of options and parameters |
+//! | [`recorder`], [`build_info`] | metrics, and the version that they name |
+//!
+//! `leaderboard-app` re-exports the stable API. The rest is public for the leaderboard's crates alone.
+
+#![allow(missing_docs, reason = "as in private code, only what a name does not say is documented")]
+
+pub mod address;
+pub mod body;
+pub mod build_info;
+pub mod byte_size;
+pub mod connection;
+pub mod connector;
+pub mod duration;
+pub mod headers;
+pub mod integer;
+pub mod keyed_hash;
+pub mod mux;
+pub mod openapi;
+pub mod pool;
+pub mod problem;
+pub mod protection;
+pub mod recorder;
+pub mod request_id;
+pub mod routes;
+pub mod server;
+pub mod socket;
+pub mod threads;

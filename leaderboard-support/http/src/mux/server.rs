@@ -1,0 +1,273 @@
+//! The node's end of trunks.
+
+use std::future::Future;
+use std::io;
+use std::net::IpAddr;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::header::{CONNECTION, FORWARDED, UPGRADE, VIA};
+use http::{HeaderMap, HeaderValue, Method, Request, StatusCode};
+use http_body_util::BodyExt as _;
+use hyper::body::Body as _;
+use hyper_util::rt::TokioIo;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
+use tokio::task::JoinSet;
+use tokio::time::timeout;
+
+use super::message::{put_response, read_request};
+use super::outbox::Outbox;
+use super::{FAREWELL, Frames, PATH, PROTOCOL};
+use crate::body::{Body, Response};
+use crate::headers::FORWARDED_FOR;
+
+/// Maximum number of trunks: one for each balancer, and some that are about to end.
+const TRUNKS_MAX: usize = 32;
+
+/// Maximum size of all requests in progress on all trunks, until their answers are written, in KiB.
+/// When it is reached, reads need separate connections. For a write the node stops reading, and TCP
+/// makes the balancers wait.
+pub(super) const BUDGET_KIB: usize = 128 << 10;
+
+/// The cost of a request in addition to its bytes, in KiB: a write has a short answer, anything
+/// else may have a page of a thousand players.
+const WRITE_KIB: usize = 16;
+pub(super) const READ_KIB: usize = 128;
+
+/// A longer answer needs a separate connection, so that it does not hold up others.
+const ANSWER_BYTES_MAX: usize = 1 << 20;
+
+/// How long the node waits for another request after its farewell.
+const FAREWELL_GRACE: Duration = Duration::from_secs(1);
+
+/// Whether this request asks for a trunk. A request that has come through another proxy gets none,
+/// because the proxy's clients could then bypass its rules.
+pub fn wants_trunk<B>(request: &Request<B>) -> bool {
+    let headers = request.headers();
+    let is_upgrade = |value: &HeaderValue| value.as_bytes().eq_ignore_ascii_case(b"upgrade");
+    request.method() == Method::GET
+        && request.uri().path() == PATH
+        && headers.get(UPGRADE) == Some(&PROTOCOL)
+        && headers.get(CONNECTION).is_some_and(is_upgrade)
+        && ![VIA, FORWARDED, FORWARDED_FOR].iter().any(|name| headers.contains_key(name))
+}
+
+/// A response that is being made.
+type Answering = Pin<Box<dyn Future<Output = Response> + Send>>;
+
+/// Answers the requests on trunks.
+#[derive(Clone)]
+pub struct TrunkServer {
+    answer: Arc<dyn Fn(Request<Body>, IpAddr) -> Answering + Send + Sync>,
+    /// Turns true when the node stops; the sender notices when all receivers are dropped.
+    stopping: watch::Receiver<bool>,
+    /// The node closes a trunk after this time without requests.
+    idle_max: Duration,
+    places: Arc<Semaphore>,
+    budget: Arc<Semaphore>,
+}
+
+impl TrunkServer {
+    /// Answers requests with `answer`, which gets the balancer's address, until `stopping`.
+    pub fn new<F>(
+        answer: impl Fn(Request<Body>, IpAddr) -> F + Send + Sync + 'static,
+        idle_max: Duration,
+        stopping: watch::Receiver<bool>,
+    ) -> Self
+    where
+        F: Future<Output = Response> + Send + 'static,
+    {
+        Self {
+            answer: Arc::new(move |request, peer| -> Answering { Box::pin(answer(request, peer)) }),
+            stopping,
+            idle_max,
+            places: Arc::new(Semaphore::new(TRUNKS_MAX)),
+            budget: Arc::new(Semaphore::new(BUDGET_KIB)),
+        }
+    }
+
+    /// Accepts a trunk from `peer`, if there are not too many; `held` is kept until the trunk ends.
+    pub fn accept<B>(
+        &self,
+        request: &mut Request<B>,
+        peer: IpAddr,
+        held: impl Send + 'static,
+    ) -> http::Response<Body> {
+        let mut response = http::Response::new(Body::empty());
+        let Ok(place) = Arc::clone(&self.places).try_acquire_owned() else {
+            *response.status_mut() = StatusCode::SERVICE_UNAVAILABLE;
+            return response;
+        };
+        let (trunk_server, upgrade) = (self.clone(), hyper::upgrade::on(request));
+        tokio::spawn(async move {
+            let served = match upgrade.await {
+                Ok(connection) => trunk_server.serve(TokioIo::new(connection), peer).await,
+                Err(error) => Err(io::Error::other(error)),
+            };
+            if let Err(error) = served {
+                tracing::debug!(target: "leaderboard_app::trunk::callee", %error, "a trunk failed");
+            }
+            drop((place, held));
+        });
+        *response.status_mut() = StatusCode::SWITCHING_PROTOCOLS;
+        let headers = response.headers_mut();
+        headers.insert(CONNECTION, HeaderValue::from_static("upgrade"));
+        headers.insert(UPGRADE, PROTOCOL);
+        response
+    }
+
+    async fn serve(
+        mut self,
+        connection: impl AsyncRead + AsyncWrite + Send + 'static,
+        peer: IpAddr,
+    ) -> io::Result<()> {
+        let (read, write) = tokio::io::split(connection);
+        let outbox = Arc::new(Outbox::default());
+        let writing = Arc::clone(&outbox);
+        // If the balancer does not read its answers, the writer ends, and the trunk with it.
+        let mut writer = tokio::spawn(async move { writing.write_to(write).await });
+        let mut tasks = JoinSet::new();
+        let read = tokio::select! {
+            read = self.take_in(Frames::new(read), peer, &outbox, &mut tasks) => read,
+            written = &mut writer => return written.map_err(io::Error::other)?,
+        };
+        if read.is_err() {
+            // The connection is broken, so nobody can get the answers.
+            tasks.abort_all();
+        }
+        while tasks.join_next().await.is_some() {}
+        outbox.close();
+        let written = writer.await.map_err(io::Error::other)?;
+        read.and(written)
+    }
+
+    /// Reads requests until the balancer sends no more.
+    async fn take_in(
+        &mut self,
+        mut frames: Frames<impl AsyncRead + Unpin>,
+        peer: IpAddr,
+        outbox: &Arc<Outbox>,
+        tasks: &mut JoinSet<()>,
+    ) -> io::Result<()> {
+        let mut said_farewell = false;
+        loop {
+            outbox.until_it_has_room().await;
+            let patience = if said_farewell { FAREWELL_GRACE } else { self.idle_max };
+            // One read brings many frames, and only the wait for it needs a timer.
+            let frame = match frames.take() {
+                Ok(None) => tokio::select! {
+                    biased;
+                    _ = self.stopping.wait_for(|stopping| *stopping), if !said_farewell => None,
+                    frame = timeout(patience, frames.next()) => frame.ok(),
+                },
+                taken => Some(taken),
+            };
+            let Some(frame) = frame else {
+                if said_farewell {
+                    return Ok(()); // No request has arrived since the farewell.
+                }
+                said_farewell = true;
+                outbox.put(FAREWELL, |_| {});
+                continue;
+            };
+            let Some((number, message)) = frame? else { return Ok(()) };
+            let request = read_request(&message);
+            let share = match &request {
+                Some(request) => self.share_of(request, message.len()).await,
+                None => None,
+            };
+            let (Some(request), Some(share)) = (request, share) else {
+                let status = StatusCode::MISDIRECTED_REQUEST;
+                outbox.put(number, |out| put_response(out, status, &HeaderMap::new(), b""));
+                continue;
+            };
+            let unanswered = Unanswered { outbox: Arc::clone(outbox), number, share: Some(share) };
+            tasks.spawn(answer_into(self.answer_one(request, peer), unanswered));
+            while tasks.try_join_next().is_some() {}
+        }
+    }
+
+    /// Reserves memory for the request and its answer. `None` for a read when there is none: without
+    /// a leader, many reads wait for one, and those that need none must not wait behind them.
+    async fn share_of(
+        &self,
+        request: &Request<Bytes>,
+        bytes: usize,
+    ) -> Option<OwnedSemaphorePermit> {
+        let is_safe = request.method().is_safe();
+        let answer = if is_safe { READ_KIB } else { WRITE_KIB };
+        let weight = u32::try_from(answer + bytes / 1024).expect("messages have a limit");
+        let budget = Arc::clone(&self.budget);
+        if is_safe {
+            return budget.try_acquire_many_owned(weight).ok();
+        }
+        Some(budget.acquire_many_owned(weight).await.expect("the semaphore is never closed"))
+    }
+
+    fn answer_one(
+        &self,
+        request: Request<Bytes>,
+        peer: IpAddr,
+    ) -> impl Future<Output = Option<Answer>> + use<> {
+        let is_safe = request.method().is_safe();
+        let answering = (self.answer)(request.map(Body::from), peer);
+        async move {
+            let (head, body) = answering.await.into_parts();
+            // A response that goes on for long, or for ever, needs a separate connection.
+            if is_safe && body.size_hint().exact().is_none() {
+                return Some(Answer::elsewhere());
+            }
+            let body = match body {
+                Body::Whole(bytes) => bytes,
+                Body::Streamed(body) => body.collect().await.ok()?.to_bytes(),
+            };
+            // Only requests that may be sent again come over a trunk, so also those that are not
+            // safe.
+            if body.len() > ANSWER_BYTES_MAX {
+                return Some(Answer::elsewhere());
+            }
+            Some(Answer { status: head.status, headers: head.headers, body })
+        }
+    }
+}
+
+/// A complete answer.
+struct Answer {
+    status: StatusCode,
+    headers: HeaderMap,
+    body: Bytes,
+}
+
+impl Answer {
+    /// The balancer should use another connection.
+    fn elsewhere() -> Self {
+        let (headers, body) = (HeaderMap::new(), Bytes::new());
+        Self { status: StatusCode::MISDIRECTED_REQUEST, headers, body }
+    }
+}
+
+/// A request without an answer yet. When dropped, even by a panic, it reports that there is none.
+struct Unanswered {
+    outbox: Arc<Outbox>,
+    number: u64,
+    share: Option<OwnedSemaphorePermit>,
+}
+
+impl Drop for Unanswered {
+    fn drop(&mut self) {
+        if let Some(share) = self.share.take() {
+            self.outbox.put_with(Some(share), self.number, |_| {});
+        }
+    }
+}
+
+async fn answer_into(answering: impl Future<Output = Option<Answer>>, mut to: Unanswered) {
+    if let Some(Answer { status, headers, body }) = answering.await {
+        // Fails when the connection is broken, so that nobody can get the answer.
+        let share = to.share.take();
+        to.outbox.put_with(share, to.number, |out| put_response(out, status, &headers, &body));
+    }
+}

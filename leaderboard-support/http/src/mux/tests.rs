@@ -1,0 +1,342 @@
+//! A trunk gives each request its own answer, or reports that there is none.
+
+use std::convert::Infallible;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::time::Duration;
+
+use futures_util::stream::pending;
+use http::uri::PathAndQuery;
+use http::{HeaderMap, HeaderName, Method, Request, Response, StatusCode};
+use http_body_util::BodyExt as _;
+use hyper::server::conn::http1;
+use hyper::service::service_fn;
+use hyper_util::rt::TokioIo;
+use proptest::prelude::*;
+use tokio::io::AsyncWriteExt as _;
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::watch;
+use tokio::time::timeout;
+
+use super::message::{put_request, put_response, read_request, read_response};
+use super::server::{BUDGET_KIB, READ_KIB};
+use super::*;
+use crate::body::Body;
+use crate::connector::Connector;
+use crate::protection::{Authorities, Guard, Protection};
+
+const PATIENCE: Duration = Duration::from_secs(20);
+
+const HERE: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
+
+/// A node whose answer depends on the path.
+struct Node {
+    address: SocketAddr,
+    stop: watch::Sender<bool>,
+}
+
+impl Node {
+    async fn start(knows_trunks: bool) -> Self {
+        Self::start_with(knows_trunks, &Protection::default()).await
+    }
+
+    async fn start_with(knows_trunks: bool, protection: &Protection) -> Self {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
+        let guard = Guard::open(protection, address).unwrap();
+        let (stop, mut stopping) = watch::channel(false);
+        tokio::spawn(async move {
+            let trunk_server = TrunkServer::new(answer, PATIENCE, stopping.clone());
+            while let Ok((stream, _)) = listener.accept().await {
+                let stream = guard.receive(stream.into(), PATIENCE, &mut stopping).await.unwrap();
+                let trunk_server = trunk_server.clone();
+                let service = service_fn(move |mut request| {
+                    let wanted = knows_trunks && wants_trunk(&request);
+                    let accepted = wanted.then(|| trunk_server.accept(&mut request, HERE, ()));
+                    async move { Ok::<_, Infallible>(accepted.unwrap_or_default()) }
+                });
+                let serving = http1::Builder::new().serve_connection(TokioIo::new(stream), service);
+                tokio::spawn(serving.with_upgrades());
+            }
+        });
+        Self { address, stop }
+    }
+
+    async fn trunk(&self) -> Trunk {
+        open(self.address).await.unwrap().expect("it knows trunks")
+    }
+}
+
+async fn open(address: SocketAddr) -> io::Result<Option<Trunk>> {
+    Trunk::open(&Connector::new(PATIENCE, None), &address.into(), None).await
+}
+
+async fn answer(request: Request<Body>, _peer: IpAddr) -> Response<Body> {
+    let (head, body) = request.into_parts();
+    let body = body.collect().await.unwrap().to_bytes();
+    match head.uri.path() {
+        "/late" => tokio::time::sleep(Duration::from_millis(100)).await,
+        "/never" => std::future::pending().await,
+        "/long" => return Response::new(Body::from(vec![b'x'; (1 << 20) + 1])),
+        "/panic" => panic!("as it was told to"),
+        "/events" => return Response::new(Body::from_stream(pending::<io::Result<Bytes>>())),
+        _ => {}
+    }
+    Response::builder().status(201).header("x-echo", "yes").body(Body::from(body)).unwrap()
+}
+
+async fn ask(trunk: &Trunk, path: &'static str, body: &[u8]) -> Result<Response<Bytes>, AskError> {
+    let head = RequestHead {
+        method: if body.is_empty() { &Method::GET } else { &Method::POST },
+        target: &PathAndQuery::from_static(path),
+        headers: &HeaderMap::new(),
+        instead: None,
+    };
+    timeout(PATIENCE, trunk.ask(&head, body)).await.expect("an answer in time")
+}
+
+#[tokio::test]
+async fn everybody_gets_the_answer_to_the_own_question() {
+    let node = Node::start(true).await;
+    let trunk = std::sync::Arc::new(node.trunk().await);
+    let mut asking = tokio::task::JoinSet::new();
+    for number in 0..500 {
+        let trunk = std::sync::Arc::clone(&trunk);
+        asking.spawn(async move {
+            // The first requests are answered last.
+            let path = if number % 3 == 0 { "/late" } else { "/" };
+            let body = format!("question {number}");
+            let answer = ask(&trunk, path, body.as_bytes()).await.unwrap();
+            assert_eq!((answer.status(), answer.body()), (StatusCode::CREATED, &Bytes::from(body)));
+            assert_eq!(answer.headers()["x-echo"], "yes");
+        });
+    }
+    while let Some(asked) = asking.join_next().await {
+        asked.unwrap();
+    }
+}
+
+/// TLS buffers data that the system does not accept yet, and needs a flush to send it.
+#[tokio::test]
+async fn by_tls_nothing_is_left_behind() {
+    let directory = tempfile::tempdir().unwrap();
+    let tls = Some(crate::protection::CertificateFiles::self_signed(directory.path()));
+    let node = Node::start_with(true, &Protection { tls, ..Protection::default() }).await;
+    let authorities = Authorities::open(&directory.path().join("ca.pem")).unwrap();
+    let address = format!("https://{}", node.address).parse().unwrap();
+    let connector = Connector::new(PATIENCE, Some(authorities));
+    let trunk = Trunk::open(&connector, &address, None).await.unwrap().expect("it knows trunks");
+    let body = vec![b'x'; 300_000];
+    for _ in 0..20 {
+        let questions = [&body[..], b"short", &body].map(|body| ask(&trunk, "/", body));
+        let [first, short, last] = questions;
+        let (first, short, last) = tokio::join!(first, short, last);
+        assert_eq!([first, short, last].map(|it| it.unwrap().body().len()), [300_000, 5, 300_000]);
+    }
+}
+
+#[tokio::test]
+async fn a_node_that_knows_no_trunks_is_no_error() {
+    let node = Node::start(false).await;
+    assert!(open(node.address).await.unwrap().is_none());
+}
+
+/// Without a leader, many requests wait for one. Those that need none must not wait behind them.
+#[tokio::test]
+async fn without_room_reads_are_sent_elsewhere() {
+    let node = Node::start(true).await;
+    let trunk = std::sync::Arc::new(node.trunk().await);
+    let mut waiting = tokio::task::JoinSet::new();
+    for _ in 0..BUDGET_KIB / READ_KIB + 1 {
+        let trunk = std::sync::Arc::clone(&trunk);
+        waiting.spawn(async move { ask(&trunk, "/never", b"").await });
+    }
+    let refused = waiting.join_next().await.expect("one too many").unwrap();
+    assert!(matches!(refused, Err(AskError::NotHere)));
+    assert!(matches!(ask(&trunk, "/", b"").await, Err(AskError::NotHere)));
+}
+
+#[tokio::test]
+async fn what_is_long_or_goes_on_for_ever_is_sent_elsewhere() {
+    let node = Node::start(true).await;
+    let trunk = node.trunk().await;
+    for body in [&b""[..], b"a read with a body"] {
+        assert!(matches!(ask(&trunk, "/long", body).await, Err(AskError::NotHere)));
+    }
+    assert!(matches!(ask(&trunk, "/events", b"").await, Err(AskError::NotHere)));
+    assert!(ask(&trunk, "/", b"").await.is_ok(), "the others do not notice");
+}
+
+#[tokio::test]
+async fn a_node_that_stops_answers_what_it_has_and_wants_nothing_new() {
+    let node = Node::start(true).await;
+    let trunk = node.trunk().await;
+    let late = ask(&trunk, "/late", b"late");
+    let stopping = async {
+        tokio::time::sleep(Duration::from_millis(20)).await;
+        node.stop.send_replace(true);
+    };
+    let (answer, ()) = tokio::join!(late, stopping);
+    assert_eq!(answer.unwrap().body(), "late");
+    assert!(trunk.is_closed());
+    assert!(matches!(ask(&trunk, "/", b"").await, Err(AskError::NotHere)));
+}
+
+#[tokio::test]
+async fn a_request_that_panics_has_no_answer_and_the_others_do_not_notice() {
+    let node = Node::start(true).await;
+    let trunk = node.trunk().await;
+    let (panicked, late) = tokio::join!(ask(&trunk, "/panic", b""), ask(&trunk, "/late", b"late"));
+    assert!(matches!(panicked, Err(AskError::Broken(_))), "{panicked:?}");
+    assert_eq!(late.unwrap().body(), "late");
+    assert!(!trunk.is_closed());
+}
+
+#[tokio::test]
+async fn what_cannot_be_read_is_sent_elsewhere_and_the_others_do_not_notice() {
+    let node = Node::start(true).await;
+    let trunk = node.trunk().await;
+    let mut headers = HeaderMap::new();
+    for number in 0..200 {
+        let name: HeaderName = format!("x-{number}").parse().unwrap();
+        headers.insert(name, HeaderValue::from_static("1"));
+    }
+    let target = PathAndQuery::from_static("/");
+    let head =
+        RequestHead { method: &Method::GET, target: &target, headers: &headers, instead: None };
+    let (refused, late) = tokio::join!(trunk.ask(&head, b""), ask(&trunk, "/late", b"late"));
+    assert!(matches!(refused, Err(AskError::NotHere)), "{refused:?}");
+    assert_eq!(late.unwrap().body(), "late");
+}
+
+#[tokio::test]
+async fn a_broken_connection_leaves_nobody_waiting() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap();
+    let node = async {
+        let (mut stream, _) = listener.accept().await.unwrap();
+        let welcome = "HTTP/1.1 101 \r\nupgrade: leaderboard-trunk/1\r\n\r\n";
+        stream.write_all(welcome.as_bytes()).await.unwrap();
+        // The node accepts the upgrade and one request, and then closes the connection.
+        let mut read = BytesMut::new();
+        while !read.ends_with(b"question") {
+            tokio::io::AsyncReadExt::read_buf(&mut stream, &mut read).await.unwrap();
+        }
+    };
+    let asked = async {
+        let trunk = open(address).await.unwrap().expect("it knows trunks");
+        let lost = ask(&trunk, "/", b"question").await;
+        assert!(matches!(lost, Err(AskError::Broken(_))), "{lost:?}");
+        assert!(trunk.is_closed());
+    };
+    tokio::join!(node, asked);
+}
+
+#[tokio::test]
+async fn a_trunk_that_nobody_uses_ends() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap();
+    let (_stop, stopping) = watch::channel(false);
+    let trunk_server = TrunkServer::new(answer, Duration::from_millis(50), stopping);
+    let serving = async {
+        let (stream, _) = listener.accept().await.unwrap();
+        let service = service_fn(|mut request| {
+            let accepted = trunk_server.accept(&mut request, HERE, ());
+            async move { Ok::<_, Infallible>(accepted) }
+        });
+        let serving = http1::Builder::new().serve_connection(TokioIo::new(stream), service);
+        serving.with_upgrades().await.unwrap();
+    };
+    let (trunk, ()) = tokio::join!(open(address), serving);
+    let trunk = trunk.unwrap().expect("it knows trunks");
+    let closed = async {
+        while !trunk.is_closed() {
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+    };
+    timeout(PATIENCE, closed).await.expect("the node says farewell");
+}
+
+#[tokio::test]
+async fn who_gives_up_is_forgotten() {
+    let node = Node::start(true).await;
+    let trunk = node.trunk().await;
+    let head = RequestHead {
+        method: &Method::GET,
+        target: &PathAndQuery::from_static("/late"),
+        headers: &HeaderMap::new(),
+        instead: None,
+    };
+    let given_up = timeout(Duration::from_millis(10), trunk.ask(&head, b"")).await;
+    assert!(given_up.is_err());
+    assert_eq!(trunk.waiting(), 0);
+    // The late answer is dropped, and the next request gets its own.
+    assert_eq!(ask(&trunk, "/late", b"mine").await.unwrap().body(), "mine");
+}
+
+#[tokio::test]
+async fn nonsense_ends_a_trunk_and_nothing_else() {
+    let node = Node::start(true).await;
+    let upgrade = format!(
+        "GET {PATH} HTTP/1.1\r\nhost: a\r\nconnection: upgrade\r\nupgrade: {}\r\n\r\n",
+        PROTOCOL.to_str().unwrap()
+    );
+    let too_long = [&1_u64.to_be_bytes()[..], &u32::MAX.to_be_bytes()].concat();
+    for nonsense in [too_long, b"half".to_vec()] {
+        let mut stream = TcpStream::connect(node.address).await.unwrap();
+        stream.write_all(upgrade.as_bytes()).await.unwrap();
+        stream.write_all(&nonsense).await.unwrap();
+        stream.shutdown().await.unwrap();
+        let mut answer = Vec::new();
+        let reading = tokio::io::AsyncReadExt::read_to_end(&mut stream, &mut answer);
+        timeout(PATIENCE, reading).await.expect("the node closes").unwrap();
+        assert!(answer.starts_with(b"HTTP/1.1 101"));
+    }
+    assert!(ask(&node.trunk().await, "/", b"").await.is_ok());
+}
+
+fn headers() -> impl Strategy<Value = HeaderMap> {
+    let header = ("[a-z][a-z0-9-]{0,12}", "([!-~]([ -~]{0,20}[!-~])?)?");
+    prop::collection::vec(header, 0..8).prop_map(|headers| {
+        let header = |(name, value): (String, String)| -> (HeaderName, HeaderValue) {
+            (name.parse().unwrap(), value.parse().unwrap())
+        };
+        headers.into_iter().map(header).collect()
+    })
+}
+
+proptest! {
+    #[test]
+    fn messages_arrive_as_they_were_sent(
+        headers in headers(),
+        target in "/[a-z0-9/?=%.]{0,30}",
+        body in prop::collection::vec(any::<u8>(), 0..100),
+        status in 200_u16..600,
+    ) {
+        let host = HeaderValue::from_static("node:1");
+        let target: PathAndQuery = target.parse().unwrap();
+        let head =
+            RequestHead { method: &Method::PUT, target: &target, headers: &headers, instead: None };
+        let mut bytes = BytesMut::new();
+        put_request(&mut bytes, &head, &host, &body);
+        let request = read_request(&bytes.split().freeze()).unwrap();
+        prop_assert_eq!(request.method(), Method::PUT);
+        prop_assert_eq!(request.uri().path_and_query(), Some(&target));
+        prop_assert_eq!(&request.body()[..], &body[..]);
+        let mut expected = headers.clone();
+        expected.append("host", host);
+        prop_assert_eq!(request.headers(), &expected);
+
+        let status = StatusCode::from_u16(status).unwrap();
+        put_response(&mut bytes, status, &headers, &body);
+        let response = read_response(&bytes.freeze()).unwrap();
+        prop_assert_eq!(response.status(), status);
+        prop_assert_eq!(response.headers(), &headers);
+        prop_assert_eq!(&response.body()[..], &body[..]);
+    }
+
+    #[test]
+    fn any_bytes_are_a_message_or_none(bytes in prop::collection::vec(any::<u8>(), 0..300)) {
+        let bytes = Bytes::from(bytes);
+        let _ = (read_request(&bytes), read_response(&bytes));
+    }
+}

@@ -1,0 +1,94 @@
+//! Generates a description in OpenAPI 3.1, with schemas and examples from the types of real
+//! responses.
+
+use std::collections::BTreeMap;
+
+use schemars::SchemaGenerator;
+use schemars::generate::SchemaSettings;
+use serde_json::{Map, Value, json};
+
+use crate::problem::Code;
+use crate::routes::Route;
+
+mod operation;
+mod shared;
+
+pub use operation::Operation;
+pub use shared::{NAME, NAME_BYTES_MAX, name_schema};
+
+/// A description that is being written.
+pub struct Document {
+    schemas: SchemaGenerator,
+    /// By path, and then by method.
+    pub paths: BTreeMap<String, Map<String, Value>>,
+    tags: Vec<Value>,
+}
+
+impl Document {
+    pub fn new() -> Self {
+        let settings = SchemaSettings::draft2020_12().for_serialize().with(|settings| {
+            settings.definitions_path = "/components/schemas".into();
+            settings.meta_schema = None;
+        });
+        Self { schemas: settings.into_generator(), paths: BTreeMap::new(), tags: Vec::new() }
+    }
+
+    /// Begins a group of operations.
+    pub fn tag(&mut self, name: &'static str, description: &str) {
+        self.tags.push(json!({ "name": name, "description": description }));
+    }
+
+    /// Begins the description of a route; `id` is its name in generated clients.
+    pub fn operation(&mut self, route: &'static Route, id: &str, summary: &str) -> Operation<'_> {
+        Operation::new(self, route.method.as_str(), route.pattern, id, summary)
+    }
+
+    /// Begins the description of a file.
+    pub fn file(&mut self, path: &'static str, id: &str, summary: &str) -> Operation<'_> {
+        Operation::new(self, "GET", path, id, summary)
+    }
+
+    pub fn finish(mut self) -> Value {
+        self.schemas.subschema_for::<crate::problem::Document<'_>>();
+        let mut schemas = self.schemas.take_definitions(true);
+        schemas.insert(NAME.to_owned(), name_schema());
+        let mut whole = json!({
+            "openapi": "3.1.0",
+            "info": {
+                "title": "Leaderboard",
+                "version": env!("CARGO_PKG_VERSION"),
+                "license": { "name": "MIT OR Apache-2.0", "identifier": "MIT OR Apache-2.0" },
+                "description": shared::INTRODUCTION,
+            },
+            "servers": [{ "url": "/", "description": "Every node and the balancer" }],
+            "tags": self.tags,
+            // Not every server requires a key.
+            "security": [{}, { "key": [] }],
+            "paths": self.paths,
+            "components": {
+                "schemas": schemas,
+                "parameters": shared::parameters(),
+                "headers": shared::headers(),
+                "securitySchemes": { "key": shared::key() },
+            },
+        });
+        plain_links(&mut whole);
+        whole
+    }
+}
+
+/// Doc comments link to other types. Here, these links have no target, so only their text stays.
+fn plain_links(value: &mut Value) {
+    match value {
+        Value::String(text) if text.contains("[`") => {
+            *text = text.replace("[`", "`").replace("`]", "`");
+        }
+        Value::Array(items) => items.iter_mut().for_each(plain_links),
+        Value::Object(members) => members.values_mut().for_each(plain_links),
+        _ => {}
+    }
+}
+
+/// Refusals that every request can get.
+const ALWAYS: &[Code] =
+    &[Code::MalformedParameters, Code::UnknownParameter, Code::DuplicateParameter];

@@ -1,0 +1,331 @@
+//! The description of an operation: one method of one path.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use http::StatusCode;
+use schemars::JsonSchema;
+use serde::Serialize;
+use serde_json::{Map, Value, json};
+
+use super::{ALWAYS, Document, shared};
+use crate::problem::Code;
+
+/// An operation that is being described. [`Operation::end`] adds it to the document.
+#[must_use = "it has to be ended"]
+pub struct Operation<'d> {
+    document: &'d mut Document,
+    method: &'static str,
+    path: String,
+    members: Map<String, Value>,
+    parameters: Vec<Value>,
+    responses: BTreeMap<u16, Value>,
+    refusals: Vec<Code>,
+    /// The headers of the responses.
+    headers: Vec<&'static str>,
+}
+
+/// Refusals that any request can get before a node has answered it.
+const BEFORE_A_NODE: [Code; 8] = [
+    Code::MalformedRequest,
+    Code::HeadTooLarge,
+    Code::KeyRequired,
+    Code::ScopeRequired,
+    Code::TooManyRequests,
+    Code::Overloaded,
+    Code::NoNodeReachable,
+    Code::DeadlinePassed,
+];
+
+/// The headers of every response.
+const HEADERS: [&str; 3] = ["Raft-Node", "Raft-Leader", "X-Request-Id"];
+/// The headers of a response that reflects a state.
+const PLACE: [&str; 3] = ["Raft-Index", "Raft-Term", "Consistency"];
+/// The headers that refusals do not have.
+const OF_SUCCESS: [&str; 2] = ["ETag", "Link"];
+
+impl<'d> Operation<'d> {
+    pub(super) fn new(
+        document: &'d mut Document,
+        method: &'static str,
+        path: &'static str,
+        id: &str,
+        summary: &str,
+    ) -> Self {
+        let tag = document.tags.last().map(|tag| tag["name"].clone());
+        let members =
+            [("operationId", id.into()), ("summary", summary.into()), ("tags", json!([tag]))];
+        let members = members.map(|(name, value)| (name.to_owned(), value)).into_iter().collect();
+        let names = path.split('{').filter_map(|rest| Some(rest.split_once('}')?.0));
+        Self {
+            parameters: names.map(shared::segment).collect(),
+            document,
+            method,
+            path: path.to_owned(),
+            members,
+            responses: BTreeMap::new(),
+            refusals: ALWAYS.to_vec(),
+            headers: HEADERS.to_vec(),
+        }
+    }
+
+    /// Adds a description to the summary.
+    pub fn about(mut self, description: &str) -> Self {
+        self.members.insert("description".to_owned(), description.into());
+        self
+    }
+
+    fn shared(&mut self, names: &[&str]) {
+        let reference = |name| json!({ "$ref": format!("#/components/parameters/{name}") });
+        self.parameters.extend(names.iter().map(reference));
+    }
+
+    /// A read of a board, with the consistency that the client requests.
+    pub fn reads(mut self) -> Self {
+        self.shared(&["consistency", "Consistency", "Raft-Min-Index", "Request-Timeout"]);
+        self.headers.extend(PLACE);
+        self.headers.push("ETag");
+        if self.method == "GET" {
+            self.shared(&["If-None-Match"]);
+            self.respond(StatusCode::NOT_MODIFIED, "The client's copy is current.", None);
+        }
+        self.refuses(&[
+            Code::ConflictingParameters,
+            Code::InvalidHeader,
+            Code::OutOfRange,
+            Code::WrongType,
+            Code::NoLeader,
+            Code::Overloaded,
+            Code::LogMissing,
+            Code::ShuttingDown,
+            Code::DeadlinePassed,
+        ])
+    }
+
+    /// The response is not older than an earlier one, if the client requests that.
+    pub fn keeps_to_session(mut self) -> Self {
+        self.shared(&["Raft-Min-Index"]);
+        self
+    }
+
+    /// The response is as fresh as the client requests.
+    pub fn fresh_as_asked(mut self) -> Self {
+        self.shared(&["consistency", "Consistency", "Raft-Min-Index"]);
+        self.refuses(&[Code::ConflictingParameters, Code::OutOfRange, Code::WrongType])
+    }
+
+    /// A read whose response continues for as long as the client reads it.
+    pub fn follows(mut self) -> Self {
+        self.shared(&["Request-Timeout"]);
+        self.headers.extend(PLACE);
+        self.refuses(&[
+            Code::InvalidHeader,
+            Code::NoLeader,
+            Code::Overloaded,
+            Code::LogMissing,
+            Code::ShuttingDown,
+            Code::DeadlinePassed,
+        ])
+    }
+
+    /// A write to boards, which may depend on their entity tag.
+    pub fn changes(mut self) -> Self {
+        self.shared(&["If-Match"]);
+        self.writes().refuses(&[Code::ConditionFailed])
+    }
+
+    /// A write that is committed before the response, and can be repeated with the same idempotency
+    /// key.
+    pub fn writes(mut self) -> Self {
+        self.shared(&["Idempotency-Key", "Request-Timeout"]);
+        self.headers.extend(PLACE);
+        self.headers.extend(["Idempotency-Key", "Idempotency-Recorded", "Idempotency-Replayed"]);
+        self.refuses(&[
+            Code::InvalidHeader,
+            Code::IdempotencyKeyReused,
+            Code::NodesDiffer,
+            Code::NoLeader,
+            Code::Overloaded,
+            Code::DiskFull,
+            Code::MemoryFull,
+            Code::LogMissing,
+            Code::ShuttingDown,
+            Code::LeaderChanged,
+            Code::Interrupted,
+            Code::DeadlinePassed,
+        ])
+        .reads_body()
+    }
+
+    /// An operator's request. It has no idempotency key: see `operations`.
+    pub fn operates(mut self) -> Self {
+        self.shared(&["Request-Timeout"]);
+        self.refuses(&[
+            Code::CrossOrigin,
+            Code::InvalidHeader,
+            Code::NoLeader,
+            Code::Overloaded,
+            Code::LogMissing,
+            Code::ShuttingDown,
+            Code::LeaderChanged,
+            Code::Interrupted,
+            Code::DeadlinePassed,
+        ])
+        .reads_body()
+    }
+
+    fn reads_body(self) -> Self {
+        self.refuses(&[
+            Code::MalformedJson,
+            Code::WrongType,
+            Code::IncompleteBody,
+            Code::SlowRequest,
+            Code::BodyTooLarge,
+            Code::UnsupportedMediaType,
+        ])
+    }
+
+    /// An optional parameter of the query.
+    pub fn query(mut self, name: &str, description: &str, schema: &Value) -> Self {
+        self.parameters.push(json!({
+            "name": name, "in": "query", "description": description, "schema": schema,
+        }));
+        self.refuses(&[Code::WrongType, Code::OutOfRange])
+    }
+
+    /// An optional header of the request.
+    pub fn header(mut self, name: &str, description: &str, schema: &Value) -> Self {
+        self.parameters.push(json!({
+            "name": name, "in": "header", "description": description, "schema": schema,
+        }));
+        self
+    }
+
+    /// The JSON object in the request body; `required` if the request makes no sense without it.
+    pub fn takes(self, required: bool, schema: &Value, examples: &Value) -> Self {
+        let json = json!({ "schema": schema, "examples": examples });
+        self.takes_any(required, &json!({ "application/json": json }))
+    }
+
+    /// The same, in any of these media types.
+    pub fn takes_any(mut self, required: bool, content: &Value) -> Self {
+        let body = json!({ "required": required, "content": content });
+        self.members.insert("requestBody".to_owned(), body);
+        self.refuses(&[Code::MissingParameter, Code::OutOfRange]).reads_body()
+    }
+
+    /// Responds with JSON like this example.
+    pub fn answers<T: Serialize + JsonSchema>(
+        mut self,
+        status: StatusCode,
+        description: &str,
+        example: &T,
+    ) -> Self {
+        let schema = self.document.schemas.subschema_for::<T>();
+        let example = serde_json::to_value(example).expect("what is sent is JSON");
+        let content = json!({ "application/json": { "schema": schema, "example": example } });
+        self.respond(status, description, Some(content));
+        self
+    }
+
+    /// The header `Raft-Cluster` names the node's cluster.
+    pub fn names_cluster(mut self) -> Self {
+        self.headers.push("Raft-Cluster");
+        self
+    }
+
+    /// The header `Link` refers to the next page.
+    pub fn pages(mut self) -> Self {
+        self.headers.push("Link");
+        self
+    }
+
+    /// Responds with another media type.
+    pub fn answers_with(mut self, media_type: &str, description: &str) -> Self {
+        let media_type = media_type.split(';').next().unwrap_or_default();
+        let content = json!({ media_type: { "schema": { "type": "string" } } });
+        self.respond(StatusCode::OK, description, Some(content));
+        self
+    }
+
+    /// Responds with server-sent events, whose data are JSON objects.
+    pub fn streams(mut self, description: &str) -> Self {
+        // The schema is about one event, as tools that support streams expect.
+        let text = json!({ "type": "string" });
+        let data = json!({ "type": "string", "contentMediaType": "application/json" });
+        let event = json!({
+            "type": "object",
+            "properties": { "id": text, "event": text, "data": data },
+        });
+        let content = json!({ "text/event-stream": { "schema": event } });
+        self.respond(StatusCode::OK, description, Some(content));
+        self
+    }
+
+    /// Responds with a file, which does not depend on the cluster.
+    pub fn file(mut self, media_type: &str) {
+        self.shared(&["If-None-Match"]);
+        self.headers.push("ETag");
+        self.respond(StatusCode::NOT_MODIFIED, "The client's copy is current.", None);
+        self.refusals.clear();
+        self.answers_with(media_type, "The file").end();
+    }
+
+    fn respond(&mut self, status: StatusCode, description: &str, content: Option<Value>) {
+        let is_there = |name: &&str| match *name {
+            "Retry-After" => status == StatusCode::SERVICE_UNAVAILABLE,
+            "Idempotency-Recorded" => status.is_client_error(),
+            name => status.as_u16() < 400 || !OF_SUCCESS.contains(&name),
+        };
+        let reference = |name: &str| {
+            (name.to_owned(), json!({ "$ref": format!("#/components/headers/{name}") }))
+        };
+        let names = self.headers.iter().copied().chain(["Retry-After"]);
+        let headers: Map<_, _> = names.filter(is_there).map(reference).collect();
+        let mut response = json!({ "description": description, "headers": headers });
+        if let Some(content) = content {
+            response["content"] = content;
+        }
+        self.responses.insert(status.as_u16(), response);
+    }
+
+    /// Adds reasons for a refusal.
+    pub fn refuses(mut self, codes: &[Code]) -> Self {
+        let new = codes.iter().filter(|code| !self.refusals.contains(code));
+        let new: Vec<_> = new.copied().collect();
+        self.refusals.extend(new);
+        self
+    }
+
+    /// Distinguishes operations with the same path and method by the end of the last segment.
+    pub fn named(mut self, end: &str) -> Self {
+        self.path.push_str(end);
+        self
+    }
+
+    /// Adds the operation to the document.
+    pub fn end(mut self) {
+        if self.path.contains("{board}") {
+            self = self.refuses(&[Code::InvalidName, Code::UnknownBoard]);
+        }
+        if self.path.contains("{player}") {
+            self = self.refuses(&[Code::InvalidName, Code::UnknownPlayer]);
+        }
+        let mut by_status = BTreeMap::<StatusCode, BTreeSet<&str>>::new();
+        for code in self.refusals.iter().chain(&BEFORE_A_NODE) {
+            let (status, word, _) = code.describe();
+            by_status.entry(status).or_default().insert(word);
+        }
+        for (status, words) in by_status {
+            let link = |word| format!("[{word}](/docs/errors.md#{word})");
+            let words: Vec<_> = words.into_iter().map(link).collect();
+            let problem = json!({ "schema": { "$ref": "#/components/schemas/Problem" } });
+            let content = json!({ "application/problem+json": problem });
+            self.respond(status, &words.join(", "), Some(content));
+        }
+        let responses = self.responses.into_iter().map(|(status, it)| (status.to_string(), it));
+        self.members.insert("responses".to_owned(), responses.collect::<Map<_, _>>().into());
+        self.members.insert("parameters".to_owned(), self.parameters.into());
+        let path = self.document.paths.entry(self.path).or_default();
+        path.insert(self.method.to_lowercase(), self.members.into());
+    }
+}

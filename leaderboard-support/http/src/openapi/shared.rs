@@ -1,0 +1,127 @@
+//! Parts that many operations share: names, parameters and headers.
+
+use serde_json::{Value, json};
+
+/// The longest name that the description allows.
+pub const NAME_BYTES_MAX: usize = 64;
+
+/// The schema of all names.
+pub const NAME: &str = "Name";
+
+pub(super) const INTRODUCTION: &str = "\
+A leaderboard that is replicated with Raft. Every node and the balancer answer all requests.\n\n\
+**Reads** are linearizable by default; you can ask for [less](/docs/freshness.md). \
+**Writes** are answered when a majority of the nodes has them on disk, and repetitions with the same `Idempotency-Key` count once. **Errors** are `application/problem+json` with a stable `code` \
+([all of them](/docs/errors.md)).";
+
+/// A name has 1 to 64 bytes of UTF-8, but a schema can only count characters.
+pub fn name_schema() -> Value {
+    let description = format!(
+        "1 to {NAME_BYTES_MAX} bytes of UTF-8 without control characters (U+0000 to U+001F, U+007F to U+009F)."
+    );
+    json!({
+        "type": "string",
+        "minLength": 1,
+        "maxLength": NAME_BYTES_MAX,
+        "pattern": r"^[^\x00-\x1f\x7f-\x9f]+$",
+        "description": description,
+        "examples": ["alice"],
+    })
+}
+
+/// A path segment.
+pub(super) fn segment(name: &str) -> Value {
+    let (schema, description, example) = match name {
+        "member" => {
+            let id = json!({ "type": "string", "pattern": "^[1-9][0-9]{0,17}$" });
+            (id, "The id of the node.", "4")
+        }
+        "player" => {
+            let schema = json!({ "$ref": format!("#/components/schemas/{NAME}") });
+            let description = "Percent-encoded, so that it may have a slash, as %2F. Browsers \
+                               cannot send `.` and `..`: write `-`, and `?player=..` behind it.";
+            (schema, description, "alice")
+        }
+        _ => {
+            let schema = json!({ "$ref": format!("#/components/schemas/{NAME}") });
+            (schema, "Percent-encoded, so that it may have a slash, as %2F.", "race")
+        }
+    };
+    json!({
+        "name": name, "in": "path", "required": true, "description": description, "schema": schema,
+        "example": example,
+    })
+}
+
+fn parameter(name: &str, place: &str, description: &str, schema: &Value) -> Value {
+    json!({ "name": name, "in": place, "description": description, "schema": schema })
+}
+
+pub(super) fn parameters() -> Value {
+    let level = json!({ "type": "string", "enum": ["linearizable", "leader", "session", "stale"] });
+    json!({
+        "consistency": parameter(
+            "consistency", "query", "How recent the data must be; default `linearizable`.", &level,
+        ),
+        "Consistency": parameter(
+            "Consistency", "header", "The same as the parameter `consistency`.", &level,
+        ),
+        "Raft-Min-Index": parameter(
+            "Raft-Min-Index", "header",
+            "The answer must reflect at least this log index: `Raft-Index` of an earlier answer.",
+            &json!({ "type": "string", "pattern": "^[0-9]{1,15}(;seen)?$" }),
+        ),
+        "If-None-Match": parameter(
+            "If-None-Match", "header", "`ETag` of an earlier answer: 304 if nothing has changed.",
+            &json!({ "type": "string" }),
+        ),
+        "If-Match": parameter(
+            "If-Match", "header",
+            "`ETag` of an earlier answer: 412 if the board has changed since. `*`: 412 if there is none.",
+            &json!({ "type": "string" }),
+        ),
+        "Request-Timeout": parameter(
+            "Request-Timeout", "header",
+            "How long the request may take, from 1ms to 60s.",
+            &json!({ "type": "string", "pattern": "^([1-9][0-9]{0,3}ms|[1-9]s|[1-5][0-9]s|60s)$", "examples": ["800ms"] }),
+        ),
+        "Idempotency-Key": parameter(
+            "Idempotency-Key", "header",
+            "Repetitions with the same key count once and get the same answer.",
+            &json!({ "type": "string", "pattern": "^[!-~]{1,128}$" }),
+        ),
+    })
+}
+
+/// How clients send an API key.
+pub(super) fn key() -> Value {
+    let description = "An API key, if the cluster requires one ([details](/docs/protection.md)).";
+    json!({ "type": "http", "scheme": "bearer", "description": description })
+}
+
+pub(super) fn headers() -> Value {
+    let header =
+        |description: &str, schema: Value| json!({ "description": description, "schema": schema });
+    let integer = || json!({ "type": "integer", "minimum": 0 });
+    json!({
+        "Raft-Index": header("The log index that the answer reflects.", integer()),
+        "Raft-Term": header("The term of that entry.", integer()),
+        "Raft-Cluster": header("The id of the cluster, if it is known.", json!({ "type": "string" })),
+        "Raft-Node": header("Who answered.", integer()),
+        "Raft-Leader": header("The leader, if it is known.", integer()),
+        "Consistency": header("The level that was used.", json!({ "type": "string" })),
+        "ETag": header("Changes with every change of the board.", json!({ "type": "string" })),
+        "X-Request-Id": header("The request's id in the logs.", json!({ "type": "string" })),
+        "Link": header("The next page, as `<…>; rel=\"next\"`, relative to this one.", json!({ "type": "string" })),
+        "Retry-After": header("Seconds to wait.", integer()),
+        "Idempotency-Key": header(
+            "The key that the balancer added to the request.", json!({ "type": "string" }),
+        ),
+        "Idempotency-Recorded": header(
+            "`true` if the refusal holds for every request with this key.", json!({ "type": "string" }),
+        ),
+        "Idempotency-Replayed": header(
+            "`true` if an earlier request with the same key decided it.", json!({ "type": "string" }),
+        ),
+    })
+}

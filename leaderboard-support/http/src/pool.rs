@@ -1,0 +1,55 @@
+//! An HTTP client that keeps its connections for later requests.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+
+use bytes::Bytes;
+use http::Request;
+use http_body_util::Full;
+use hyper_util::client::legacy::{Builder, Client, ResponseFuture};
+use hyper_util::rt::{TokioExecutor, TokioTimer};
+
+use crate::connector::Connector;
+
+type Http = Client<Connector, Full<Bytes>>;
+
+/// Sends requests; a clone shares the connections.
+#[derive(Clone, Debug)]
+pub struct Pool(Arc<Kind>);
+
+#[derive(Debug)]
+enum Kind {
+    Shared(Http),
+    /// For a simulation: hyper closes the connections to several hosts in the order of a hash map,
+    /// which no seed determines.
+    PerHost {
+        builder: Builder,
+        connector: Connector,
+        clients: Mutex<BTreeMap<String, Http>>,
+    },
+}
+
+impl Pool {
+    pub fn new(connector: Connector, configure: impl FnOnce(&mut Builder) -> &mut Builder) -> Self {
+        let mut builder = Client::builder(TokioExecutor::new());
+        configure(builder.pool_timer(TokioTimer::new()));
+        Self(Arc::new(match raft_env::is_simulated() {
+            true => Kind::PerHost { builder, connector, clients: Mutex::default() },
+            false => Kind::Shared(builder.build(connector)),
+        }))
+    }
+
+    pub fn request(&self, request: Request<Full<Bytes>>) -> ResponseFuture {
+        match &*self.0 {
+            Kind::Shared(client) => client.request(request),
+            Kind::PerHost { builder, connector, clients } => {
+                let host = request.uri().authority().map(ToString::to_string).unwrap_or_default();
+                let mut clients = raft_env::sync::lock(clients);
+                clients
+                    .entry(host)
+                    .or_insert_with(|| builder.build(connector.clone()))
+                    .request(request)
+            }
+        }
+    }
+}

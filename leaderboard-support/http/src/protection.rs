@@ -1,0 +1,343 @@
+//! Protection of nodes and the balancer: API keys and their scopes (`keys`), rate limits per client
+//! (`rate`, and `proxies` to identify the client), connection limits (`client_limit`), sites whose pages
+//! may send requests (`cors`, and `csrf` for operators' requests), and encryption (`tls`).
+//!
+//! A `Guard` checks each request once, before anything else is done for it. It costs nothing if
+//! nothing is configured. Nodes and the balancer report its refusals in the same form as their own.
+
+use std::future::Future;
+use std::net::{IpAddr, SocketAddr};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use http::header::{AUTHORIZATION, RETRY_AFTER, WWW_AUTHENTICATE};
+use http::{HeaderMap, HeaderName, HeaderValue, Request};
+use raft_env::net;
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+
+mod args;
+mod authorities;
+mod client_limit;
+mod cors;
+mod csrf;
+mod keys;
+mod new_key;
+mod proxies;
+mod rate;
+mod tls;
+
+pub use args::ProtectionArgs;
+pub use authorities::{Authorities, HOW_TO_NAME_ONE};
+use client_limit::ClientLimit;
+pub(crate) use client_limit::ClientPermit;
+use cors::Cors;
+pub(crate) use cors::Visit;
+pub use cors::{Origin, OriginError, preflight_answer};
+pub use csrf::check_origin;
+pub(crate) use followed_files::FileError;
+use followed_files::{Followed, News};
+use keys::KeyRing;
+pub use keys::{Scope, bearer};
+pub use new_key::{KeyArgs, run as run_key_command};
+pub use proxies::{Network, NetworkError, Proxies};
+use rate::{Limiter, Who};
+pub use rate::{RateLimit, RateLimitError};
+pub use tls::{CertificateFiles, validity_of};
+use tls::{Stream, Tls};
+
+use crate::problem::Code;
+
+/// How a node or a balancer is protected; by default only by listening at a loopback address.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Protection {
+    /// The clients that may send requests.
+    pub access: Access,
+    /// Maximum request rate of one client: one key, or one address without a key. No limit unless
+    /// set.
+    pub rate_limit: Option<RateLimit>,
+    /// Maximum number of connections per address, except for trusted proxies. No limit unless set.
+    pub connections_per_client: Option<u32>,
+    /// Proxies that may report the client's address and protocol. None unless set.
+    pub trusted_proxies: Vec<Network>,
+    /// Certificate and key for TLS with clients. Without them, clients use plaintext.
+    pub tls: Option<CertificateFiles>,
+    /// Other sites whose pages may use the service from a browser. None unless set.
+    pub cors_origins: Vec<Origin>,
+    /// The maximum number of boards that clients may create at a node; 20,000 if `None`. A board
+    /// takes about 10 kB without any player. Use the same value on all nodes.
+    pub boards_max: Option<usize>,
+    /// The bytes of memory that a node may use; near them, writes that add players or boards are
+    /// refused. If `None`, the limit of the process, its cgroup or the machine.
+    pub memory_max: Option<u64>,
+}
+
+/// The clients that may send requests.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Access {
+    /// Everybody, but only at a loopback address: all programs on this machine are trusted.
+    #[default]
+    OpenOnLoopback,
+    /// Everybody who can reach the address may read, submit and operate the cluster.
+    Open,
+    /// Clients with a key from this file, within its scope. The file is read again when it changes.
+    Keys(PathBuf),
+}
+
+/// Why the requested protection is not possible.
+#[derive(Debug, thiserror::Error)]
+pub enum ProtectionError {
+    #[error(
+        "other machines can reach {0}, and without keys each of them could read and change everything: give \
+         --api-keys FILE (`leaderboard key new` makes keys), or --no-api-keys if that is what you want"
+    )]
+    OpenToOthers(SocketAddr),
+    #[error(transparent)]
+    File(#[from] FileError),
+}
+
+/// Checks requests before anything else is done for them.
+#[derive(Debug)]
+pub struct Guard {
+    keys: Option<Arc<Followed<KeyRing>>>,
+    limiter: Option<Limiter>,
+    client_limit: Option<Arc<ClientLimit>>,
+    proxies: Proxies,
+    cors: Option<Cors>,
+    tls: Option<Tls>,
+    /// Tasks that follow the files; dropping this ends them.
+    _followers: JoinSet<()>,
+}
+
+/// Why a request is refused.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Denied {
+    /// The request has no key.
+    NoKey,
+    /// The key is not valid, or no longer.
+    UnknownKey,
+    /// The key does not have this scope.
+    NeedsScope(Scope),
+    /// The client has sent too many requests, and may send the next one after this many seconds.
+    TooMany(u32),
+}
+
+impl Guard {
+    /// Reads the files, and follows them until this is dropped. Must run inside a tokio runtime.
+    pub fn open(protection: &Protection, listen: SocketAddr) -> Result<Self, ProtectionError> {
+        let mut followers = JoinSet::new();
+        let keys = match &protection.access {
+            Access::OpenOnLoopback if !listen.ip().to_canonical().is_loopback() => {
+                return Err(ProtectionError::OpenToOthers(listen));
+            }
+            Access::OpenOnLoopback => None,
+            Access::Open => {
+                tracing::warn!(target: "leaderboard_app::protection", %listen, "no API keys: \
+                    anyone who can reach this address can do everything");
+                None
+            }
+            Access::Keys(file) => {
+                let keys = Followed::open(vec![file.clone()], KeyRing::of_files)?;
+                let keys = Arc::new(keys);
+                followers.spawn(Arc::clone(&keys).follow(tell("API keys")));
+                Some(keys)
+            }
+        };
+        let tls = protection.tls.as_ref().map(Tls::open).transpose()?;
+        if let Some(tls) = &tls {
+            followers.spawn(tls.files().follow(tell("certificate and key for clients")));
+            followers.spawn(tls.remind());
+        }
+        let limiter = protection.rate_limit.map(Limiter::new);
+        let client_limit = protection.connections_per_client.map(ClientLimit::new);
+        let proxies = Proxies::new(protection.trusted_proxies.clone());
+        let cors = Cors::new(&protection.cors_origins);
+        Ok(Self { keys, limiter, client_limit, proxies, cors, tls, _followers: followers })
+    }
+
+    /// Whether clients need a key to operate the cluster.
+    pub fn has_keys(&self) -> bool {
+        self.keys.is_some()
+    }
+
+    /// Whether everybody may send any number of requests.
+    pub fn is_open(&self) -> bool {
+        self.keys.is_none() && self.limiter.is_none()
+    }
+
+    /// The trusted proxies.
+    pub fn proxies(&self) -> &Proxies {
+        &self.proxies
+    }
+
+    /// Reserves one more connection for `peer`, unless it has too many.
+    pub(crate) fn client_permit(&self, peer: IpAddr) -> Option<ClientPermit> {
+        match &self.client_limit {
+            Some(client_limit) if !self.proxies.are_trusted_at(peer) => client_limit.take(peer),
+            _ => Some(ClientPermit::uncounted()),
+        }
+    }
+
+    /// Accepts a connection, with TLS if configured, within `patience`. `None` if that fails.
+    pub async fn receive(
+        &self,
+        stream: net::Stream,
+        patience: Duration,
+        stopping: &mut watch::Receiver<bool>,
+    ) -> Option<Stream> {
+        tls::receive(self.tls.as_ref(), stream, patience, stopping).await
+    }
+
+    /// The scheme that clients use.
+    pub fn scheme(&self) -> &'static str {
+        if self.tls.is_some() { "https" } else { "http" }
+    }
+
+    /// Checks the origin of the page that has sent this request, if any (CORS).
+    pub fn visit<B>(&self, request: &Request<B>) -> Visit {
+        let without = || Visit::without_cors(request);
+        self.cors.as_ref().map_or_else(without, |cors| cors.visit(request))
+    }
+
+    /// Checks whether a request from `peer` is allowed that needs a key of this scope, if any. Call
+    /// this once for each request, because it counts for the rate limit.
+    pub fn admit(
+        &self,
+        peer: IpAddr,
+        headers: &HeaderMap,
+        scope: Option<Scope>,
+    ) -> Result<(), Denied> {
+        if self.is_open() {
+            return Ok(());
+        }
+        let ring = self.keys.as_ref().map(|keys| keys.current());
+        let key = match &ring {
+            None => None,
+            Some(ring) => {
+                let find = |secret| ring.find(secret).ok_or(Denied::UnknownKey);
+                Some(secret_in(headers).and_then(find))
+            }
+        };
+        // The rate limit comes first, to count clients that try one key after the other.
+        if let Some(limiter) = &self.limiter {
+            let who = match &key {
+                Some(Ok(key)) => Some(Who::Key(&key.name)),
+                _ => self.proxies.client(peer, headers).map(Who::at),
+            };
+            who.map_or(Ok(()), |who| limiter.take(who)).map_err(Denied::too_many)?;
+        }
+        let (Some(key), Some(scope)) = (key, scope) else { return Ok(()) };
+        if key?.scope < scope { Err(Denied::NeedsScope(scope)) } else { Ok(()) }
+    }
+
+    /// Resolves when the key of a response in progress, such as a stream, is revoked or loses
+    /// `scope`. Never resolves if no key is needed.
+    pub fn taken_back(
+        &self,
+        authorization: Option<HeaderValue>,
+        scope: Option<Scope>,
+    ) -> impl Future<Output = ()> + Send + 'static {
+        let rings = self.keys.as_ref().map(|keys| keys.subscribe());
+        async move {
+            let (Some(mut rings), Some(scope)) = (rings, scope) else {
+                return std::future::pending().await;
+            };
+            let secret = authorization.as_ref().and_then(secret_of).unwrap_or_default();
+            let is_good = |ring: &KeyRing| ring.find(secret).is_some_and(|key| key.scope >= scope);
+            // An error means that the guard is gone, and the server with it.
+            drop(rings.wait_for(|ring| !is_good(ring)).await);
+        }
+    }
+}
+
+/// Logs changes of these files.
+fn tell(what: &'static str) -> impl Fn(News) {
+    move |news| match news {
+        News::Replaced => tracing::info!(
+            target: "leaderboard_app::protection::files",
+            "loaded the changed {what}"
+        ),
+        News::Restored => tracing::info!(
+            target: "leaderboard_app::protection::files",
+            "the {what} match those in use again"
+        ),
+        News::Refused(why) => tracing::error!(
+            target: "leaderboard_app::protection::files",
+            "the changed {what} cannot be used: {why}; the old ones stay in use"
+        ),
+        News::Ended(why) => tracing::error!(
+            target: "leaderboard_app::protection::files",
+            "cannot reload the {what}: {why}"
+        ),
+    }
+}
+
+/// The key in `Authorization: Bearer …` (RFC 6750 §2.1).
+fn secret_in(headers: &HeaderMap) -> Result<&[u8], Denied> {
+    let mut given = headers.get_all(AUTHORIZATION).iter();
+    let value = given.next().ok_or(Denied::NoKey)?;
+    let secret = secret_of(value).filter(|_| given.next().is_none());
+    secret.ok_or(Denied::UnknownKey)
+}
+
+fn secret_of(authorization: &HeaderValue) -> Option<&[u8]> {
+    let (scheme, secret) = authorization.as_bytes().split_at_checked(7)?;
+    scheme.eq_ignore_ascii_case(b"bearer ").then(|| secret.trim_ascii())
+}
+
+impl Denied {
+    fn too_many(wait: Duration) -> Self {
+        let seconds = wait.as_secs() + u64::from(wait.subsec_nanos() > 0);
+        Self::TooMany(u32::try_from(seconds).unwrap_or(u32::MAX))
+    }
+
+    pub const fn code(self) -> Code {
+        match self {
+            Self::NoKey | Self::UnknownKey => Code::KeyRequired,
+            Self::NeedsScope(_) => Code::ScopeRequired,
+            Self::TooMany(_) => Code::TooManyRequests,
+        }
+    }
+
+    /// The header for programs: how to authenticate (RFC 6750 §3), or when to try again.
+    pub fn header(self) -> (HeaderName, HeaderValue) {
+        let challenge = match self {
+            Self::TooMany(seconds) => return (RETRY_AFTER, seconds.into()),
+            Self::NoKey => r#"Bearer realm="leaderboard""#,
+            Self::UnknownKey => r#"Bearer realm="leaderboard", error="invalid_token""#,
+            Self::NeedsScope(Scope::Read) => {
+                r#"Bearer realm="leaderboard", error="insufficient_scope", scope="read""#
+            }
+            Self::NeedsScope(Scope::Submit) => {
+                r#"Bearer realm="leaderboard", error="insufficient_scope", scope="submit""#
+            }
+            Self::NeedsScope(Scope::Admin) => {
+                r#"Bearer realm="leaderboard", error="insufficient_scope", scope="admin""#
+            }
+        };
+        (WWW_AUTHENTICATE, HeaderValue::from_static(challenge))
+    }
+
+    /// The reason, as a sentence for people.
+    pub fn detail(self) -> String {
+        match self {
+            Self::NoKey => "Send an API key, as `Authorization: Bearer KEY`.".to_owned(),
+            Self::UnknownKey => {
+                "The API key in the header Authorization is not valid; send `Bearer KEY`, once."
+                    .to_owned()
+            }
+            Self::NeedsScope(scope) => {
+                format!("This requires a key with the scope `{scope}`.")
+            }
+            Self::TooMany(seconds) => {
+                format!("You have sent too many requests; try again in {seconds} s.")
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,99 @@
+//! The options that nodes and balancers have in common for their protection.
+
+use std::path::PathBuf;
+
+use super::{Access, CertificateFiles, Network, Origin, Protection, RateLimit};
+
+/// Protection options of `leaderboard node` and `leaderboard balancer`: API keys, limits, TLS.
+#[derive(Clone, Debug, Default, clap::Args)]
+pub struct ProtectionArgs {
+    /// Require an API key from this file. `leaderboard key new` prints the lines for it. Reloaded when the file
+    /// changes
+    #[arg(long, env = "LEADERBOARD_API_KEYS", value_name = "FILE")]
+    pub api_keys: Option<PathBuf>,
+    /// Start without API keys even if other machines can reach this address. Anyone who can connect
+    /// may then read, submit and administer the cluster
+    #[arg(long, env = "LEADERBOARD_NO_API_KEYS")]
+    pub no_api_keys: bool,
+    /// Maximum rate of requests per client, by API key or else by address (e.g. 100/s, 30/m) [default: no
+    /// limit]
+    #[arg(long, env = "LEADERBOARD_RATE_LIMIT", value_name = "COUNT/s")]
+    pub rate_limit: Option<RateLimit>,
+    /// Number of requests that a client may send at once before --rate-limit applies [default: the number
+    /// in --rate-limit]
+    #[arg(
+        long,
+        env = "LEADERBOARD_RATE_BURST",
+        value_name = "COUNT",
+        value_parser = clap::value_parser!(u32).range(1..=1_000_000)
+    )]
+    pub rate_burst: Option<u32>,
+    /// Maximum number of connections per client address, except --trusted-proxies [default: only
+    /// --connections-max applies]
+    #[arg(
+        long,
+        env = "LEADERBOARD_CONNECTIONS_PER_CLIENT",
+        value_name = "COUNT",
+        value_parser = clap::value_parser!(u32).range(1..=1_000_000)
+    )]
+    pub connections_per_client: Option<u32>,
+    /// Addresses or networks of proxies whose X-Forwarded-For header is trusted. From any other address the
+    /// header is ignored
+    #[arg(
+        long,
+        env = "LEADERBOARD_TRUSTED_PROXIES",
+        value_name = "ADDRESS[/BITS],…",
+        value_delimiter = ','
+    )]
+    pub trusted_proxies: Vec<Network>,
+    /// Certificate for TLS with clients, in PEM, for the host name that they use. Reloaded when the file
+    /// changes
+    #[arg(long, env = "LEADERBOARD_HTTP_TLS_CERT", value_name = "FILE")]
+    pub http_tls_cert: Option<PathBuf>,
+    /// Private key of --http-tls-cert, in PEM
+    #[arg(long, env = "LEADERBOARD_HTTP_TLS_KEY", value_name = "FILE")]
+    pub http_tls_key: Option<PathBuf>,
+    /// Sites whose pages may call the API from a browser (CORS), such as `https://game.example`, or * for
+    /// all. They can't administer the cluster [default: none]
+    #[arg(
+        long = "cors-origin",
+        env = "LEADERBOARD_CORS_ORIGIN",
+        value_name = "ORIGIN,…",
+        value_delimiter = ','
+    )]
+    pub cors_origins: Vec<Origin>,
+}
+
+impl ProtectionArgs {
+    /// Checks the options against each other.
+    pub fn into_protection(self) -> Result<Protection, String> {
+        let access = match (self.api_keys, self.no_api_keys) {
+            (Some(_), true) => {
+                return Err("--api-keys and --no-api-keys exclude each other: choose one".into());
+            }
+            (Some(file), false) => Access::Keys(file),
+            (None, true) => Access::Open,
+            (None, false) => Access::OpenOnLoopback,
+        };
+        let rate_limit = match (self.rate_limit, self.rate_burst) {
+            (None, Some(_)) => return Err("--rate-burst is nothing without --rate-limit".into()),
+            (Some(limit), Some(burst)) => Some(limit.with_burst(burst)),
+            (limit, None) => limit,
+        };
+        let tls = match (self.http_tls_cert, self.http_tls_key) {
+            (None, None) => None,
+            (Some(certificate), Some(key)) => Some(CertificateFiles { certificate, key }),
+            _ => return Err("--http-tls-cert and --http-tls-key need each other".into()),
+        };
+        Ok(Protection {
+            boards_max: None,
+            memory_max: None,
+            access,
+            rate_limit,
+            connections_per_client: self.connections_per_client,
+            tls,
+            trusted_proxies: self.trusted_proxies,
+            cors_origins: self.cors_origins,
+        })
+    }
+}

@@ -1,0 +1,62 @@
+//! Certificate authorities that the balancer and the commands trust when they connect with TLS.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use followed_files::{Content, FileError, Followed};
+use rustls::client::Resumption;
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject as _;
+use rustls::version::TLS13;
+use rustls::{ClientConfig, RootCertStore};
+
+use super::tell;
+use super::tls::ALPN;
+
+/// Advice for operators who use TLS without naming an authority.
+pub const HOW_TO_NAME_ONE: &str = "FILE is the certificate authority in PEM, such as ca.pem from \
+     `leaderboard certs`. For the authorities that the system trusts, name their file, such as \
+     /etc/ssl/certs/ca-certificates.crt";
+
+/// The authorities of a file, which is read again when it changes.
+#[derive(Clone, Debug)]
+pub struct Authorities(Arc<Followed<ClientConfig>>);
+
+impl Authorities {
+    /// Reads the file.
+    pub fn open(file: &Path) -> Result<Self, FileError> {
+        let paths: Vec<PathBuf> = vec![file.to_owned()];
+        Ok(Self(Arc::new(Followed::open(paths, of_files)?)))
+    }
+
+    /// Follows the file for ever.
+    pub async fn follow(self) {
+        self.0.follow(tell("authorities")).await;
+    }
+
+    /// The configuration for a new connection.
+    pub fn current(&self) -> Arc<ClientConfig> {
+        self.0.current()
+    }
+}
+
+fn of_files(contents: &[Content]) -> Result<ClientConfig, FileError> {
+    let [Content { path, bytes }] = contents else { unreachable!("authorities have one file") };
+    let certificates: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(bytes).collect();
+    let certificates =
+        certificates.map_err(|why| FileError::new(path, format_args!("it is damaged: {why}")))?;
+    let mut roots = RootCertStore::empty();
+    // A system's list may contain certificates that are too old to be parsed.
+    let (usable, _) = roots.add_parsable_certificates(certificates);
+    if usable == 0 {
+        return Err(FileError::new(path, "it holds no certificate in PEM"));
+    }
+    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let builder = ClientConfig::builder_with_provider(provider).with_protocol_versions(&[&TLS13]);
+    let builder = builder.map_err(|why| FileError::new(path, why))?;
+    let mut config = builder.with_root_certificates(roots).with_no_client_auth();
+    config.alpn_protocols = vec![ALPN.to_vec()];
+    // Every connection verifies the certificate: an expired one cannot use an old session.
+    config.resumption = Resumption::disabled();
+    Ok(config)
+}

@@ -1,0 +1,208 @@
+//! CORS: the sites whose pages may use the service from a browser.
+//!
+//! A browser lets a page read another site's answer only if the answer allows it. Before it sends a
+//! key or JSON, it asks with an `OPTIONS` request, the preflight. Cookies play no part: permissions
+//! depend on keys.
+
+use std::str::FromStr;
+
+use bytes::Bytes;
+use http::header::{
+    ACCESS_CONTROL_ALLOW_HEADERS, ACCESS_CONTROL_ALLOW_METHODS, ACCESS_CONTROL_ALLOW_ORIGIN,
+    ACCESS_CONTROL_EXPOSE_HEADERS, ACCESS_CONTROL_MAX_AGE, ACCESS_CONTROL_REQUEST_METHOD, ORIGIN,
+    VARY,
+};
+use http::uri::Authority;
+use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode};
+
+const METHODS: HeaderValue = HeaderValue::from_static("GET, HEAD, POST, PUT, PATCH, DELETE");
+
+/// Headers that a page may send besides those that every page may.
+const ACCEPTED: HeaderValue = HeaderValue::from_static(
+    "Authorization, Consistency, Content-Type, Idempotency-Key, If-None-Match, Last-Event-ID, \
+     Raft-Min-Index, Request-Timeout, X-Request-Id",
+);
+
+/// Headers that a page may read besides those that every page may.
+const EXPOSED: HeaderValue = HeaderValue::from_static(
+    "Consistency, ETag, Idempotency-Key, Idempotency-Recorded, Idempotency-Replayed, Link, \
+     Location, Raft-Index, Raft-Leader, Raft-Node, Raft-Term, Retry-After, WWW-Authenticate, \
+     X-Request-Id",
+);
+
+/// How many seconds a browser may keep the answer to a preflight request.
+const MAX_AGE: HeaderValue = HeaderValue::from_static("3600");
+
+/// An origin: a site as browsers name it, or every site.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Origin(HeaderValue);
+
+/// The error for a text that is not an [`Origin`].
+#[derive(Debug, thiserror::Error)]
+#[error("an origin is * or a scheme, a host and perhaps a port, as in https://game.example")]
+pub struct OriginError;
+
+impl FromStr for Origin {
+    type Err = OriginError;
+
+    fn from_str(text: &str) -> Result<Self, OriginError> {
+        let text = text.trim();
+        if text == "*" {
+            return Ok(Self(ANY));
+        }
+        let (scheme, rest) = text.split_once("://").ok_or(OriginError)?;
+        let default_port = match scheme {
+            "http" => ":80",
+            "https" => ":443",
+            _ => return Err(OriginError),
+        };
+        let authority: Authority = rest.parse().map_err(|_| OriginError)?;
+        // `*` must stand alone: browsers name one host.
+        if authority.host().is_empty() || rest.contains(['@', '*']) || rest.ends_with(':') {
+            return Err(OriginError);
+        }
+        // The form that browsers send.
+        let rest = rest.strip_suffix(default_port).unwrap_or(rest).to_ascii_lowercase();
+        HeaderValue::try_from(format!("{scheme}://{rest}")).map(Self).map_err(|_| OriginError)
+    }
+}
+
+const ANY: HeaderValue = HeaderValue::from_static("*");
+
+/// The sites whose pages may use the service.
+#[derive(Debug)]
+pub(super) struct Cors(Vec<Origin>);
+
+impl Cors {
+    /// `None` if there are no origins.
+    pub(super) fn new(origins: &[Origin]) -> Option<Self> {
+        (!origins.is_empty()).then(|| Self(origins.to_vec()))
+    }
+
+    fn is_for_all(&self) -> bool {
+        self.0.iter().any(|Origin(origin)| *origin == ANY)
+    }
+
+    /// Checks the origin of the page that has sent this request.
+    pub(super) fn visit<B>(&self, request: &Request<B>) -> Visit {
+        let headers = request.headers();
+        let origin = headers.get(ORIGIN);
+        let allowed = match origin {
+            Some(_) if self.is_for_all() => Some(ANY),
+            Some(origin) => self.0.iter().find(|it| it.0 == origin).map(|it| it.0.clone()),
+            None => None,
+        };
+        let asks = request.method() == Method::OPTIONS
+            && origin.is_some()
+            && headers.contains_key(ACCESS_CONTROL_REQUEST_METHOD);
+        let (depends, is_ping) = (!self.is_for_all(), is_ping(request));
+        Visit { is_configured: true, depends, allowed, asks, is_ping }
+    }
+}
+
+fn is_ping<B>(request: &Request<B>) -> bool {
+    request.method() == Method::OPTIONS && request.uri().path() == "*"
+}
+
+/// The CORS permissions of the page that has sent a request.
+#[derive(Debug, Default)]
+pub struct Visit {
+    is_configured: bool,
+    /// The answer would be different for another site.
+    depends: bool,
+    allowed: Option<HeaderValue>,
+    /// This is a preflight request: the browser only asks what the page may send.
+    asks: bool,
+    /// This is `OPTIONS *`, which asks whether the server answers at all (RFC 9110 §9.3.7).
+    is_ping: bool,
+}
+
+/// The response to a CORS preflight, without the headers that [`Visit::mark`] adds.
+pub fn preflight_answer<B: From<Bytes>>() -> Response<B> {
+    let mut response = Response::new(B::from(Bytes::new()));
+    *response.status_mut() = StatusCode::NO_CONTENT;
+    response
+}
+
+impl Visit {
+    /// The visit, where no site has permissions.
+    pub(super) fn without_cors<B>(request: &Request<B>) -> Self {
+        Self { is_ping: is_ping(request), ..Self::default() }
+    }
+
+    /// Whether this is a preflight request, or `OPTIONS *`: it needs only an empty response, after
+    /// [`Self::mark`].
+    pub fn only_asks(&self) -> bool {
+        self.asks || self.is_ping
+    }
+
+    /// Sets the headers that allow the page to read this response, if it may.
+    pub fn mark(self, headers: &mut HeaderMap) {
+        if !self.is_configured {
+            return;
+        }
+        if self.depends {
+            headers.append(VARY, HeaderValue::from_static("Origin"));
+        }
+        // A node behind a balancer may have set another value.
+        headers.remove(ACCESS_CONTROL_ALLOW_ORIGIN);
+        let Some(origin) = self.allowed else { return };
+        headers.insert(ACCESS_CONTROL_ALLOW_ORIGIN, origin);
+        if self.asks {
+            headers.insert(ACCESS_CONTROL_ALLOW_METHODS, METHODS);
+            headers.insert(ACCESS_CONTROL_ALLOW_HEADERS, ACCEPTED);
+            headers.insert(ACCESS_CONTROL_MAX_AGE, MAX_AGE);
+        } else {
+            headers.insert(ACCESS_CONTROL_EXPOSE_HEADERS, EXPOSED);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_origin_is_taken_as_browsers_say_it() {
+        for (given, said) in [
+            ("*", "*"),
+            ("https://game.example", "https://game.example"),
+            ("https://Game.Example:443", "https://game.example"),
+            ("http://localhost:3000", "http://localhost:3000"),
+            ("http://[::1]:80", "http://[::1]"),
+        ] {
+            assert_eq!(given.parse::<Origin>().unwrap().0, said);
+        }
+        for nonsense in
+            ["", "game.example", "https://", "https://a/", "https://a/b", "ftp://a", "null"]
+                .into_iter()
+                .chain(["https://*.a", "https://u@a", "https://a:", "https://a b"])
+        {
+            assert!(nonsense.parse::<Origin>().is_err(), "{nonsense}");
+        }
+    }
+
+    #[test]
+    fn only_pages_that_are_named_may_read_the_answer() {
+        let cors = |origins: &[&str]| {
+            Cors::new(&origins.iter().map(|it| it.parse().unwrap()).collect::<Vec<_>>())
+        };
+        assert!(cors(&[]).is_none());
+        let told = |cors: Option<Cors>, origin: &str| {
+            let request = Request::get("/").header(ORIGIN, origin).body(()).unwrap();
+            let mut headers = HeaderMap::new();
+            headers.insert(ACCESS_CONTROL_ALLOW_ORIGIN, HeaderValue::from_static("a node's"));
+            cors.unwrap().visit(&request).mark(&mut headers);
+            let text = |value: &HeaderValue| value.to_str().unwrap().to_owned();
+            (headers.get(ACCESS_CONTROL_ALLOW_ORIGIN).map(text), headers.contains_key(VARY))
+        };
+        let two = || cors(&["https://a.example", "http://b.example:1"]);
+        for origin in ["https://a.example", "http://b.example:1"] {
+            assert_eq!(told(two(), origin), (Some(origin.to_owned()), true));
+        }
+        for stranger in ["http://a.example", "https://a.example.evil", "null", "*"] {
+            assert_eq!(told(two(), stranger), (None, true), "{stranger}");
+        }
+        assert_eq!(told(cors(&["*"]), "https://c"), (Some("*".to_owned()), false));
+    }
+}

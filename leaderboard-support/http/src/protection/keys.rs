@@ -1,0 +1,206 @@
+//! API keys and their scopes.
+//!
+//! A file has a line for each key: its name, its scope and its hash. The key itself is 256 random
+//! bits, so a fast hash without salt is as good as a slow one: nobody can guess a key.
+
+use std::collections::BTreeSet;
+use std::fmt;
+use std::hint::black_box;
+
+use clap::ValueEnum;
+use followed_files::{Content, FileError};
+use http::HeaderValue;
+use ring::digest::{SHA256, digest};
+
+/// Maximum number of keys, because each request is compared with all of them.
+const KEYS_MAX: usize = 1000;
+
+/// Maximum length of a key's name.
+const NAME_BYTES_MAX: usize = 64;
+
+/// The prefix of a hash.
+const HASH_PREFIX: &str = "sha256:";
+
+type Hash = [u8; 32];
+
+/// The scope of an API key. Each scope includes those before it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
+pub enum Scope {
+    /// Look at rankings, the cluster and metrics
+    Read,
+    /// Add scores too
+    Submit,
+    /// Operate the cluster too
+    Admin,
+}
+
+impl fmt::Display for Scope {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Read => "read",
+            Self::Submit => "submit",
+            Self::Admin => "admin",
+        })
+    }
+}
+
+/// The entry of a key, without the key itself.
+#[derive(Debug)]
+pub(super) struct Key {
+    pub(super) name: String,
+    pub(super) scope: Scope,
+    hash: Hash,
+}
+
+/// All keys that are valid.
+#[derive(Debug, Default)]
+pub(super) struct KeyRing(Vec<Key>);
+
+impl KeyRing {
+    /// Parses the key file.
+    pub(super) fn of_files(contents: &[Content]) -> Result<Self, FileError> {
+        let [Content { path, bytes }] = contents else { unreachable!("keys have one file") };
+        let ring = Self::parse(bytes).map_err(|why| FileError::new(path, why))?;
+        if ring.0.is_empty() {
+            tracing::warn!(target: "leaderboard_app::protection::keys", "{} contains no key: \
+                every request is refused", path.display());
+        }
+        Ok(ring)
+    }
+
+    fn parse(bytes: &[u8]) -> Result<Self, String> {
+        let text = str::from_utf8(bytes).map_err(|_| "it is no text")?;
+        let mut keys: Vec<Key> = Vec::new();
+        let (mut names, mut hashes) = (BTreeSet::new(), BTreeSet::new());
+        for (number, line) in (1..).zip(text.lines()) {
+            let line = line.trim();
+            if line.is_empty() || line.starts_with('#') {
+                continue;
+            }
+            let key = Key::parse(line).map_err(|why| format!("line {number}: {why}"))?;
+            if !names.insert(key.name.clone()) || !hashes.insert(key.hash) {
+                return Err(format!("line {number}: this name or hash appears twice"));
+            }
+            keys.push(key);
+        }
+        if keys.len() > KEYS_MAX {
+            return Err(format!("it has {} keys; the limit is {KEYS_MAX}", keys.len()));
+        }
+        Ok(Self(keys))
+    }
+
+    /// Finds the entry of this key. The time that this takes reveals nothing about the hashes.
+    pub(super) fn find(&self, secret: &[u8]) -> Option<&Key> {
+        let hash = hash_of(secret);
+        self.0
+            .iter()
+            .fold(None, |found, key| if same(&key.hash, &hash) { Some(key) } else { found })
+    }
+}
+
+impl Key {
+    fn parse(line: &str) -> Result<Self, &'static str> {
+        let mut words = line.split_whitespace();
+        let (Some(name), Some(scope), Some(hash), None) =
+            (words.next(), words.next(), words.next(), words.next())
+        else {
+            return Err("a key is NAME SCOPE sha256:HASH, as `leaderboard key new` prints it");
+        };
+        let name = name_of(name)?.to_owned();
+        let scope = Scope::from_str(scope, false);
+        let scope = scope.map_err(|_| "a scope is read, submit or admin")?;
+        let hash = hash.strip_prefix(HASH_PREFIX).and_then(unhex);
+        let hash = hash.ok_or("a hash is `sha256:` and 64 hexadecimal digits")?;
+        Ok(Self { name, scope, hash })
+    }
+}
+
+/// The line of the file for this key.
+pub(super) fn line_of(name: &str, scope: Scope, secret: &str) -> String {
+    format!("{name} {scope} {HASH_PREFIX}{}", hex(&hash_of(secret.as_bytes())))
+}
+
+/// Checks a key's name, which must be fit for a file and for a log.
+pub(super) fn name_of(text: &str) -> Result<&str, &'static str> {
+    let fits = |byte: u8| byte.is_ascii_alphanumeric() || b"-._".contains(&byte);
+    let is_name = (1..=NAME_BYTES_MAX).contains(&text.len()) && text.bytes().all(fits);
+    if is_name { Ok(text) } else { Err("a name is 1 to 64 letters, digits or -._") }
+}
+
+fn hash_of(secret: &[u8]) -> Hash {
+    let hash = digest(&SHA256, secret);
+    hash.as_ref().try_into().expect("SHA-256 has 32 bytes")
+}
+
+/// Compares all bytes, wherever the first difference is.
+fn same(one: &Hash, other: &Hash) -> bool {
+    let difference = one.iter().zip(other).fold(0, |all, (a, b)| black_box(all | (a ^ b)));
+    difference == 0
+}
+
+pub(super) fn hex(bytes: &[u8]) -> String {
+    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+}
+
+fn unhex(text: &str) -> Option<Hash> {
+    if text.len() != 64 || !text.bytes().all(|byte| byte.is_ascii_hexdigit()) {
+        return None;
+    }
+    let mut hash = Hash::default();
+    for (at, byte) in hash.iter_mut().enumerate() {
+        *byte = u8::from_str_radix(&text[2 * at..2 * at + 2], 16).ok()?;
+    }
+    Some(hash)
+}
+
+/// The header `Authorization` for this key, which is not printed.
+pub fn bearer(key: &str) -> Result<HeaderValue, &'static str> {
+    let is_plain = !key.is_empty() && key.bytes().all(|byte| byte.is_ascii_graphic());
+    let header = HeaderValue::try_from(format!("Bearer {key}")).ok().filter(|_| is_plain);
+    let mut header = header
+        .ok_or("a key contains no spaces: copy it from the output of `leaderboard key new`")?;
+    header.set_sensitive(true);
+    Ok(header)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_key_is_found_by_itself_and_by_nothing_else() {
+        // `printf secret | sha256sum`
+        let file = "# the game\n\n  game submit \
+                    sha256:2bb80d537b1da3e38bd30361aa855686bde0eacd7162fef6a25fe97bf527a25b\n";
+        let second = line_of("ops", Scope::Admin, "other");
+        let ring = KeyRing::parse(format!("{file}{second}").as_bytes()).unwrap();
+        let found = |secret: &str| ring.find(secret.as_bytes()).map(|key| (&*key.name, key.scope));
+        assert_eq!(found("secret"), Some(("game", Scope::Submit)));
+        assert_eq!(found("other"), Some(("ops", Scope::Admin)));
+        for nothing in ["", "Secret", "secret ", "game"] {
+            assert_eq!(found(nothing), None, "{nothing}");
+        }
+        assert!(KeyRing::parse(b"").unwrap().find(b"").is_none());
+    }
+
+    #[test]
+    fn a_file_with_a_mistake_is_refused_as_a_whole_and_says_where() {
+        let good = line_of("a", Scope::Read, "1");
+        for (bad, why) in [
+            (line_of("a", Scope::Read, "2"), "twice"),
+            (line_of("b", Scope::Read, "1"), "twice"),
+            (good.replace("read", "write"), "a scope is"),
+            (good.replace("sha256:", ""), "a hash is"),
+            (format!("{good}0"), "a hash is"),
+            (good.replace("a ", "a/b "), "a name is"),
+            ("a read".to_owned(), "NAME SCOPE"),
+            (format!("{good} x"), "NAME SCOPE"),
+        ] {
+            let refused = KeyRing::parse(format!("{good}\n{bad}").as_bytes()).unwrap_err();
+            assert!(refused.starts_with("line 2: ") && refused.contains(why), "{bad}: {refused}");
+        }
+        assert!(KeyRing::parse(b"\xff").is_err());
+        let many = (0..=KEYS_MAX).map(|n| line_of(&n.to_string(), Scope::Read, &n.to_string()));
+        assert!(KeyRing::parse(many.collect::<Vec<_>>().join("\n").as_bytes()).is_err());
+    }
+}

@@ -1,0 +1,208 @@
+//! Rate limits for each client, in memory that does not grow with their number.
+
+use std::fmt;
+use std::net::IpAddr;
+use std::str::FromStr;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use crate::keyed_hash::KeyedHash;
+
+/// Number of places for clients. A client that shares both of its places with others gets only what
+/// they leave; with ten thousand busy clients, this happens to fewer than one in ten.
+const PLACES: usize = 1 << 16;
+
+/// The fastest limit, in requests per second.
+const PER_SECOND_MAX: u32 = 1_000_000;
+
+/// A rate limit: requests per second or minute, and how many may come at once.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct RateLimit {
+    /// The time after which one more request is allowed.
+    interval: Duration,
+    burst: u32,
+}
+
+/// The error for a text that is not a [`RateLimit`].
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "a limit is a whole number of requests, from 1, in a second or a minute, as in 100/s or 30/m"
+)]
+pub struct RateLimitError;
+
+impl FromStr for RateLimit {
+    type Err = RateLimitError;
+
+    /// Parses `100/s` or `30/m`; as many requests may come at once.
+    fn from_str(text: &str) -> Result<Self, RateLimitError> {
+        let (count, unit) = text.split_once('/').ok_or(RateLimitError)?;
+        let period = match unit {
+            "s" => Duration::from_secs(1),
+            "m" => Duration::from_secs(60),
+            _ => return Err(RateLimitError),
+        };
+        let is_plain = count.bytes().all(|byte| byte.is_ascii_digit());
+        let burst =
+            count.parse().ok().filter(|count| is_plain && (1..=PER_SECOND_MAX).contains(count));
+        let burst = burst.ok_or(RateLimitError)?;
+        Ok(Self { interval: period / burst, burst })
+    }
+}
+
+impl RateLimit {
+    /// The same limit, but this many requests may come at once.
+    #[must_use]
+    pub const fn with_burst(self, burst: u32) -> Self {
+        Self { burst, ..self }
+    }
+}
+
+/// The client that is counted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(super) enum Who<'a> {
+    /// The name of a key.
+    Key(&'a str),
+    /// An address without a key. An IPv6 address stands for its whole /64 network.
+    Address(IpAddr),
+}
+
+impl Who<'_> {
+    pub(super) fn at(address: IpAddr) -> Self {
+        Self::Address(match address.to_canonical() {
+            IpAddr::V6(address) => IpAddr::V6((address.to_bits() >> 64 << 64).into()),
+            v4 => v4,
+        })
+    }
+}
+
+/// Limits the request rate of each client, with the generic cell rate algorithm (GCRA).
+///
+/// Each client has two places out of many, chosen by two hashes that nobody outside can predict,
+/// and other clients may share them. A place holds the time at which all requests that it has let
+/// pass would be paid off at the limit's rate. A request is refused if both places of its client
+/// are too far ahead. So a client gets no more than its own limit, except in races between threads,
+/// and less only if others use both places.
+pub(super) struct Limiter {
+    /// In nanoseconds, like all times here: they count from `start`.
+    interval: u64,
+    ahead_max: u64,
+    start: Instant,
+    hashers: [KeyedHash; 2],
+    places: Box<[AtomicU64]>,
+}
+
+impl fmt::Debug for Limiter {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Limiter").field("interval", &self.interval).finish_non_exhaustive()
+    }
+}
+
+impl Limiter {
+    pub(super) fn new(limit: RateLimit) -> Self {
+        let interval = nanoseconds(limit.interval).max(1);
+        Self {
+            interval,
+            ahead_max: interval.saturating_mul(u64::from(limit.burst.max(1)) - 1),
+            start: Instant::now(),
+            hashers: <[KeyedHash; 2]>::default(),
+            places: (0..PLACES).map(|_| AtomicU64::new(0)).collect(),
+        }
+    }
+
+    /// Counts one more request of this client.
+    ///
+    /// # Errors
+    /// The time until the next request is allowed.
+    pub(super) fn take(&self, who: Who<'_>) -> Result<(), Duration> {
+        self.take_at(who, nanoseconds(self.start.elapsed()))
+    }
+
+    fn take_at(&self, who: Who<'_>, now: u64) -> Result<(), Duration> {
+        let own = self.hashers.each_ref().map(|hasher| {
+            let hash = hasher.hash_one(who) % PLACES as u64;
+            &self.places[usize::try_from(hash).expect("smaller than a length")]
+        });
+        let wait = |place: &AtomicU64| {
+            place.load(Ordering::Relaxed).saturating_sub(now).saturating_sub(self.ahead_max)
+        };
+        match own.map(wait).into_iter().min() {
+            None | Some(0) => {}
+            Some(wait) => return Err(Duration::from_nanos(wait)),
+        }
+        let full = now + self.ahead_max + self.interval;
+        for place in own {
+            // Other threads may have let requests pass since the check: the limit can be exceeded
+            // by these.
+            let count = |until: u64| Some((until.max(now) + self.interval).min(full));
+            let _ = place.fetch_update(Ordering::Relaxed, Ordering::Relaxed, count);
+        }
+        Ok(())
+    }
+}
+
+/// Enough for 584 years.
+fn nanoseconds(duration: Duration) -> u64 {
+    u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const SECOND: u64 = 1_000_000_000;
+
+    fn limiter(limit: &str) -> Limiter {
+        Limiter::new(limit.parse().unwrap())
+    }
+
+    /// How many of `asked` requests pass at this time.
+    fn passed(limiter: &Limiter, who: Who<'_>, asked: usize, now: u64) -> usize {
+        (0..asked).filter(|_| limiter.take_at(who, now).is_ok()).count()
+    }
+
+    #[test]
+    fn a_client_gets_his_burst_and_then_his_pace() {
+        for (limit, burst, pace) in [("10/s", 10, 10), ("600/m", 600, 10)] {
+            let limiter = limiter(limit);
+            let one = Who::Key("one");
+            assert_eq!(passed(&limiter, one, 1000, 0), burst, "{limit}");
+            assert_eq!(passed(&limiter, one, 1000, SECOND), pace, "{limit}");
+            assert_eq!(passed(&limiter, one, 1000, SECOND + SECOND / 2), pace / 2, "{limit}");
+            assert_eq!(passed(&limiter, one, 1000, 1000 * SECOND), burst, "no more after a rest");
+            assert_eq!(passed(&limiter, Who::Key("other"), 1000, 0), burst, "{limit}");
+        }
+        let few_at_once = Limiter::new("10/s".parse::<RateLimit>().unwrap().with_burst(2));
+        assert_eq!(passed(&few_at_once, Who::Key("one"), 100, 0), 2);
+        assert_eq!(few_at_once.take_at(Who::Key("one"), 0), Err(Duration::from_millis(100)));
+        assert_eq!(passed(&few_at_once, Who::Key("one"), 100, SECOND / 10), 1);
+    }
+
+    #[test]
+    fn those_who_flood_hardly_harm_the_others() {
+        let limiter = limiter("5/s");
+        let address = |n: u32| Who::at(IpAddr::from((0x0a00_0000 + n).to_be_bytes()));
+        for flood in 0..5000 {
+            assert!(passed(&limiter, address(flood), 20, 0) <= 5);
+        }
+        let unharmed = (5000..6000).filter(|n| passed(&limiter, address(*n), 5, 0) == 5).count();
+        assert!(unharmed > 900, "{unharmed} of 1000");
+    }
+
+    #[test]
+    fn an_address_is_counted_with_those_that_its_owner_has_too() {
+        let who = |text: &str| Who::at(text.parse().unwrap());
+        assert_eq!(who("2001:db8::1"), who("2001:db8::ffff:1"));
+        assert_ne!(who("2001:db8::1"), who("2001:db8:0:1::1"));
+        assert_eq!(who("::ffff:10.0.0.1"), who("10.0.0.1"));
+        assert_ne!(who("10.0.0.1"), who("10.0.0.2"));
+    }
+
+    #[test]
+    fn a_limit_has_a_number_and_a_time() {
+        for text in ["", "10", "0/s", "/s", "10/h", "+1/s", "1.5/s", "1000001/s", "10/s/s"] {
+            assert!(text.parse::<RateLimit>().is_err(), "{text}");
+        }
+    }
+}

@@ -1,0 +1,263 @@
+//! TLS for clients: with a certificate and its key from files, or not at all.
+//!
+//! Clients authenticate with an API key (`keys`), not with a certificate. A plaintext request to a
+//! TLS port gets a refusal that people and programs can read, and never reaches a route. The log
+//! and `/metrics` report when the certificate expires.
+
+use std::future::Future;
+use std::io;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use followed_files::{Content, FileError, Followed, Validity, Validness, roughly};
+use raft_env::net;
+use rustls::ServerConfig;
+use rustls::pki_types::pem::PemObject as _;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
+use rustls::version::TLS13;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::sync::watch;
+use tokio::time::timeout;
+use tokio_rustls::TlsAcceptor;
+use tokio_rustls::server::TlsStream;
+use tokio_util::either::Either;
+use webpki::{EndEntityCert, KeyUsage};
+
+use crate::connection::exchange::Exchange;
+use crate::connection::stream::ClientStream;
+use crate::problem;
+use crate::problem::{Code, Outcome, Retry};
+
+/// The certificate and the key for TLS with clients, both PEM. They are read again when they
+/// change, and then apply to new connections.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct CertificateFiles {
+    /// The certificate for the host name that clients use, followed by the intermediate
+    /// certificates, if there are any.
+    pub certificate: PathBuf,
+    /// The private key of the certificate.
+    pub key: PathBuf,
+}
+
+/// The first byte of every TLS connection, which is a handshake record.
+const HANDSHAKE: u8 = 22;
+
+/// The protocol inside TLS.
+pub(super) const ALPN: &[u8] = b"http/1.1";
+
+/// A client's connection, in plaintext or TLS.
+pub(crate) type Stream = Either<net::Stream, Box<TlsStream<net::Stream>>>;
+
+/// How often the log repeats that the certificate expires soon, or has expired.
+const REMIND_INTERVAL: Duration = Duration::from_secs(60 * 60);
+
+/// Accepts TLS connections of clients.
+#[derive(Debug)]
+pub(super) struct Tls(Arc<Followed<ServerCertificate>>);
+
+/// The parsed files.
+pub(super) struct ServerCertificate {
+    config: Arc<ServerConfig>,
+    certificate: PathBuf,
+    /// `None` if the certificate's validity cannot be parsed.
+    validity: Option<Validity>,
+}
+
+impl Tls {
+    /// Reads the files.
+    pub(super) fn open(files: &CertificateFiles) -> Result<Self, FileError> {
+        let paths = vec![files.certificate.clone(), files.key.clone()];
+        Ok(Self(Arc::new(Followed::open(paths, of_files)?)))
+    }
+
+    pub(super) fn files(&self) -> Arc<Followed<ServerCertificate>> {
+        Arc::clone(&self.0)
+    }
+
+    /// Keeps reporting when the certificate expires.
+    pub(super) fn remind(&self) -> impl Future<Output = ()> + Send + 'static {
+        metrics::describe_gauge!(
+            "http_certificate_expires_timestamp_seconds",
+            "When the certificate for clients expires, in seconds since 1970; only there with TLS"
+        );
+        let mut identities = self.0.subscribe();
+        async move {
+            loop {
+                let identity = Arc::clone(&identities.borrow_and_update());
+                metrics::gauge!("http_certificate_expires_timestamp_seconds")
+                    .set(identity.validity.map_or(f64::NAN, |validity| validity.until as f64));
+                identity.remind();
+                // Waits for new files, or for the next reminder.
+                if let Ok(Err(_)) = timeout(REMIND_INTERVAL, identities.changed()).await {
+                    return;
+                }
+            }
+        }
+    }
+
+    /// Accepts a connection, after checking that the client uses TLS.
+    async fn accept(&self, stream: net::Stream) -> io::Result<Stream> {
+        let (first, stream) = peek(stream).await?;
+        if first.is_some_and(|first| first != HANDSHAKE) {
+            refuse(stream).await?;
+            return Err(io::Error::other("it is plaintext, and this port requires TLS"));
+        }
+        let accepted =
+            TlsAcceptor::from(Arc::clone(&self.0.current().config)).accept(stream).await?;
+        Ok(Either::Right(Box::new(accepted)))
+    }
+}
+
+/// Accepts a connection for HTTP. Returns `None` if TLS is configured and the client does not use
+/// it, is too slow, or the server stops.
+pub(super) async fn receive(
+    tls: Option<&Tls>,
+    stream: net::Stream,
+    patience: Duration,
+    stopping: &mut watch::Receiver<bool>,
+) -> Option<Stream> {
+    let Some(tls) = tls else { return Some(Either::Left(stream)) };
+    let accepted = tokio::select! {
+        accepted = timeout(patience, tls.accept(stream)) => accepted.ok()?,
+        _ = stopping.wait_for(|stopping| *stopping) => return None,
+    };
+    accepted.inspect_err(|why| tracing::debug!(target: "leaderboard_app::protection::tls", %why, "no TLS with a client")).ok()
+}
+
+/// The first byte, if there is one, and the stream, which still begins with it.
+async fn peek(mut stream: net::Stream) -> io::Result<(Option<u8>, net::Stream)> {
+    let mut first = [0];
+    if let Some(socket) = stream.as_tcp() {
+        let count = socket.peek(&mut first).await?;
+        return Ok(((count > 0).then_some(first[0]), stream));
+    }
+    if stream.read(&mut first).await? == 0 {
+        return Ok((None, stream));
+    }
+    let (read, write) = tokio::io::split(stream);
+    let whole = tokio::io::join(io::Cursor::new(first).chain(read), write);
+    Ok((Some(first[0]), net::Stream::new(whole)))
+}
+
+/// Responds to a plaintext request with the reason for the refusal.
+async fn refuse(stream: net::Stream) -> io::Result<()> {
+    let detail = "The request was not read: use https:// instead of http://.";
+    let advice = (Outcome::NotApplied, Retry::Never);
+    let problem: Vec<u8> = problem::response(Code::TlsRequired, detail, advice, None).into_body();
+    let head = format!(
+        "HTTP/1.1 400 Bad Request\r\ncontent-type: application/problem+json\r\n\
+         content-length: {}\r\nconnection: close\r\n\r\n",
+        problem.len()
+    );
+    let exchange = Exchange::default();
+    exchange.head_was_refused();
+    let mut stream = ClientStream::new(stream, 0, exchange);
+    stream.write_all(&[head.into_bytes(), problem].concat()).await?;
+    stream.shutdown().await
+}
+
+impl ServerCertificate {
+    /// Logs a warning if the certificate expires soon, or has expired.
+    fn remind(&self) {
+        let Some(validity) = self.validity else { return };
+        let file = self.certificate.display();
+        match validity.at(raft_env::wall_clock()) {
+            Validness::Valid => {}
+            Validness::Ending(rest) => tracing::warn!(
+                target: "leaderboard_app::protection::tls",
+                %file,
+                "the certificate for clients expires in {}: replace it; no restart is needed",
+                roughly(rest)
+            ),
+            Validness::Expired(since) => tracing::error!(
+                target: "leaderboard_app::protection::tls",
+                %file,
+                "the certificate for clients expired {} ago, and clients refuse it: replace it; \
+                 no restart is needed",
+                roughly(since)
+            ),
+            Validness::NotYet(rest) => tracing::error!(
+                target: "leaderboard_app::protection::tls",
+                %file,
+                "the certificate for clients is not valid for another {}, and clients refuse it: \
+                 check the clock",
+                roughly(rest)
+            ),
+        }
+    }
+}
+
+/// Reads the validity of a certificate from verification errors. Verification checks the time
+/// first, and its error contains the limit. So it is tried at the earliest and at the latest time.
+pub fn validity_of(certificate: &CertificateDer<'_>) -> Option<Validity> {
+    let certificate = EndEntityCert::try_from(certificate).ok()?;
+    let limit = |seconds| {
+        let time = UnixTime::since_unix_epoch(Duration::from_secs(seconds));
+        let usage = KeyUsage::server_auth();
+        match certificate.verify_for_usage(&[], &[], &[], time, usage, None, None).err()? {
+            webpki::Error::CertNotValidYet { not_before: limit, .. }
+            | webpki::Error::CertExpired { not_after: limit, .. } => Some(limit.as_secs()),
+            _ => None,
+        }
+    };
+    // No time is earlier than 0, so a certificate that is valid from 0 causes no error.
+    Some(Validity { from: limit(0).unwrap_or(0), until: limit(u64::MAX)? })
+}
+
+fn of_files(contents: &[Content]) -> Result<ServerCertificate, FileError> {
+    let [certificate, key] = contents else { unreachable!("a certificate and its key") };
+    let chain: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&certificate.bytes).collect();
+    let chain = chain
+        .map_err(|why| FileError::new(&certificate.path, format_args!("it is damaged: {why}")))?;
+    if chain.is_empty() {
+        return Err(FileError::new(&certificate.path, "it holds no certificate in PEM"));
+    }
+    let secret = PrivateKeyDer::from_pem_slice(&key.bytes).map_err(|why| {
+        FileError::new(&key.path, format_args!("it holds no private key in PEM: {why}"))
+    })?;
+    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let validity = validity_of(&chain[0]);
+    let builder = ServerConfig::builder_with_provider(provider).with_protocol_versions(&[&TLS13]);
+    let config = builder.and_then(|it| it.with_no_client_auth().with_single_cert(chain, secret));
+    let mut config = config.map_err(|why| {
+        let certificate = certificate.path.display();
+        FileError::new(&key.path, format_args!("not with the certificate {certificate}: {why}"))
+    })?;
+    config.alpn_protocols = vec![ALPN.to_vec()];
+    Ok(ServerCertificate {
+        config: Arc::new(config),
+        certificate: certificate.path.clone(),
+        validity,
+    })
+}
+
+#[cfg(test)]
+impl CertificateFiles {
+    /// Writes a certificate for localhost and the years 2020 to 2099, which is its own authority.
+    pub fn self_signed(dir: &std::path::Path) -> Self {
+        let mut params =
+            rcgen::CertificateParams::new(["localhost".to_owned(), "127.0.0.1".to_owned()])
+                .unwrap();
+        params.not_before = rcgen::date_time_ymd(2020, 1, 1);
+        params.not_after = rcgen::date_time_ymd(2100, 1, 1);
+        let key = rcgen::KeyPair::generate().unwrap();
+        let files = Self { certificate: dir.join("ca.pem"), key: dir.join("key.pem") };
+        std::fs::write(&files.certificate, params.self_signed(&key).unwrap().pem()).unwrap();
+        std::fs::write(&files.key, key.serialize_pem()).unwrap();
+        files
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_certificate_says_how_long_it_is_valid() {
+        let dir = tempfile::tempdir().unwrap();
+        let tls = Tls::open(&CertificateFiles::self_signed(dir.path())).unwrap();
+        let Validity { from, until } = tls.0.current().validity.unwrap();
+        assert_eq!((from, until), (1_577_836_800, 4_102_444_800));
+    }
+}

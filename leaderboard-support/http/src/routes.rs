@@ -1,0 +1,334 @@
+//! The table of routes: method, path and kind of each operation, and the scope that a key needs.
+//!
+//! Nodes connect their handlers to it, the balancer uses it to decide which requests it may send
+//! twice, and metrics and `/openapi.json` name the paths as they are here. A route that is not in
+//! the table may be newer than this program: unless it is a `GET`, it needs an operator's key and
+//! is sent to one node only.
+
+use std::sync::LazyLock;
+
+use Scope::{Admin, Read, Submit};
+use http::Method;
+
+use crate::protection::Scope;
+
+/// Whether a request may be sent again.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Kind {
+    /// Changes nothing: any node may answer it, any number of times.
+    Read,
+    /// A read whose answer is long, or goes on for as long as the client takes it.
+    Stream,
+    /// Changes the replicated state, once for each `Idempotency-Key`.
+    Write,
+    /// A write of a whole file, which takes long.
+    Upload,
+    /// An operator's request about the nodes. It has no idempotency key, so it is not sent again.
+    Order,
+}
+
+/// One method of one path.
+#[derive(Debug)]
+pub struct Route {
+    pub method: Method,
+    /// The path. `{name}` stands for one segment.
+    pub pattern: &'static str,
+    /// The scope that a key needs. `None`: no key is needed.
+    scope: Option<Scope>,
+    kind: Kind,
+}
+
+macro_rules! routes {
+    ($($name:ident: $method:ident $pattern:literal $scope:expr, $kind:ident;)*) => {
+        $(pub static $name: Route = Route {
+            method: Method::$method, pattern: $pattern, scope: $scope, kind: Kind::$kind,
+        };)*
+        static ROUTES: &[&Route] = &[$(&$name),*];
+    };
+}
+
+routes! {
+    ADD_VOTE: POST "/add_vote" Some(Submit), Write;
+    TOP_N_SCORES: GET "/top_n_scores" Some(Read), Read;
+    PLAYER_RANKINGS: GET "/player_rankings" Some(Read), Read;
+
+    LIST_BOARDS: GET "/v1/boards" Some(Read), Read;
+    GET_BOARD: GET "/v1/boards/{board}" Some(Read), Read;
+    SET_BOARD: PUT "/v1/boards/{board}" Some(Admin), Write;
+    CHANGE_BOARD: PATCH "/v1/boards/{board}" Some(Admin), Write;
+    DELETE_BOARD: DELETE "/v1/boards/{board}" Some(Admin), Write;
+    LIST_SEASONS: GET "/v1/boards/{board}/seasons" Some(Read), Read;
+    SUBMIT_SCORES: POST "/v1/boards/{board}/scores" Some(Submit), Write;
+    IMPORT: POST "/v1/boards/{board}/import" Some(Submit), Upload;
+    EXPORT: GET "/v1/boards/{board}/export" Some(Read), Stream;
+    TOP: GET "/v1/boards/{board}/top" Some(Read), Read;
+    RANKS: GET "/v1/boards/{board}/ranks" Some(Read), Read;
+    DISTRIBUTION: GET "/v1/boards/{board}/distribution" Some(Read), Read;
+    FOLLOW_BOARD: GET "/v1/boards/{board}/stream" Some(Read), Stream;
+    // A read whose list of players is too long for a path.
+    GET_PLAYERS: POST "/v1/boards/{board}/players:batchGet" Some(Read), Read;
+    GET_PLAYER: GET "/v1/boards/{board}/players/{player}" Some(Read), Read;
+    SET_SCORE: PUT "/v1/boards/{board}/players/{player}" Some(Admin), Write;
+    REMOVE_PLAYER: DELETE "/v1/boards/{board}/players/{player}" Some(Admin), Write;
+    AROUND: GET "/v1/boards/{board}/players/{player}/around" Some(Read), Read;
+    RENAME_PLAYER: PATCH "/v1/players/{player}" Some(Admin), Write;
+    REMOVE_PLAYER_EVERYWHERE: DELETE "/v1/players/{player}" Some(Admin), Write;
+
+    CLUSTER: GET "/v1/cluster" Some(Read), Read;
+    CLUSTER_EVENTS: GET "/v1/cluster/events" Some(Read), Stream;
+    ADD_MEMBER: POST "/v1/cluster/members" Some(Admin), Order;
+    PROMOTE_MEMBER: POST "/v1/cluster/members/{member}" Some(Admin), Order;
+    REMOVE_MEMBER: DELETE "/v1/cluster/members/{member}" Some(Admin), Order;
+    TRANSFER_LEADERSHIP: POST "/v1/cluster/leader:transfer" Some(Admin), Order;
+    RESET_TIME: POST "/v1/cluster/time:reset" Some(Admin), Order;
+    CUT_SNAPSHOT: POST "/v1/snapshots" Some(Admin), Order;
+    // A backup contains everything, including the idempotency keys of clients.
+    TAKE_BACKUP: GET "/v1/backup" Some(Admin), Stream;
+    METRICS: GET "/metrics" Some(Read), Read;
+    LIVEZ: GET "/livez" None, Read;
+    READYZ: GET "/readyz" None, Read;
+    OPENAPI: GET "/openapi.json" None, Read;
+}
+
+/// The paths of the static files, which need no key.
+pub static FILES: &[&str] = &[
+    "/",
+    "/app.css",
+    "/app.js",
+    "/board.css",
+    "/boards.js",
+    "/cluster",
+    "/cluster.css",
+    "/cluster.js",
+    "/drill.js",
+    "/icon.svg",
+    "/key.js",
+    "/live.js",
+    "/me.js",
+    "/nodes.js",
+    "/operators.js",
+    "/orders.js",
+    "/ranking.js",
+    "/scene.js",
+    "/scores.js",
+    "/service.js",
+    "/status.js",
+    "/timeline.js",
+    "/words.js",
+    "/docs/errors.md",
+    "/docs/freshness.md",
+    "/docs/stream.md",
+    "/docs/protection.md",
+    "/docs",
+    "/docs/elements.js",
+    "/docs/reference.css",
+    "/docs/reference.js",
+    "/docs/schemas.js",
+];
+
+/// A path below `/lb/`, which the balancer answers itself. Nodes do not know it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum BalancerPath<'a> {
+    Status,
+    Cluster,
+    Metrics,
+    /// The state of the launcher, or with a rest such as `/kill/2` an order for it.
+    Launcher(&'a str),
+    Unknown,
+}
+
+impl<'a> BalancerPath<'a> {
+    /// `None` for a path that goes to a node.
+    pub fn find(path: &'a str) -> Option<Self> {
+        let below = path.strip_prefix("/lb/")?;
+        Some(match below.split_at(below.find('/').unwrap_or(below.len())) {
+            ("status", "") => Self::Status,
+            ("cluster", "") => Self::Cluster,
+            ("metrics", "") => Self::Metrics,
+            ("launcher", order) => Self::Launcher(order),
+            _ => Self::Unknown,
+        })
+    }
+
+    /// The scope that a key needs. A client that may change members may also kill them.
+    pub fn scope(self, method: &Method) -> Scope {
+        match self {
+            Self::Launcher(_) if !method.is_safe() => Admin,
+            Self::Status | Self::Cluster | Self::Metrics | Self::Launcher(_) | Self::Unknown => {
+                Read
+            }
+        }
+    }
+}
+
+/// A path and its methods.
+#[derive(Debug)]
+pub struct Path {
+    /// The label for metrics and logs. A path is unfit for that: clients can invent any number of
+    /// them.
+    pub pattern: &'static str,
+    /// Its index in [`paths`].
+    pub number: usize,
+    routes: Vec<&'static Route>,
+}
+
+struct Paths {
+    all: Vec<Path>,
+    numbers: matchit::Router<usize>,
+}
+
+static PATHS: LazyLock<Paths> = LazyLock::new(|| {
+    let mut all: Vec<Path> = Vec::new();
+    let files = FILES.iter().map(|path| (*path, None));
+    let routes = ROUTES.iter().map(|route| (route.pattern, Some(*route)));
+    for (pattern, route) in routes.chain(files) {
+        match all.iter_mut().find(|path| path.pattern == pattern) {
+            Some(path) => path.routes.extend(route),
+            None => all.push(Path { pattern, number: all.len(), routes: Vec::from_iter(route) }),
+        }
+    }
+    let mut numbers = matchit::Router::new();
+    for path in &all {
+        numbers.insert(path.pattern, path.number).expect("a test looks for each of the patterns");
+    }
+    all.push(Path { pattern: "unknown", number: all.len(), routes: Vec::new() });
+    Paths { all, numbers }
+});
+
+/// All paths; the last one stands for unknown paths.
+pub fn paths() -> &'static [Path] {
+    &PATHS.all
+}
+
+/// The path that a request is for.
+pub fn find(path: &str) -> &'static Path {
+    let number = PATHS.numbers.at(path).map_or(PATHS.all.len() - 1, |found| *found.value);
+    &PATHS.all[number]
+}
+
+/// The segment of a path that stands for `{name}` in its pattern, still percent-encoded.
+pub fn segment<'a>(path: &'a str, name: &str) -> Option<&'a str> {
+    PATHS.numbers.at(path).ok()?.params.get(name)
+}
+
+impl Path {
+    fn is_unknown(&self) -> bool {
+        self.number + 1 == PATHS.all.len()
+    }
+
+    fn route(&self, method: &Method) -> Option<&'static Route> {
+        let method = if method == Method::HEAD { &Method::GET } else { method };
+        self.routes.iter().find(|route| route.method == *method).copied()
+    }
+
+    /// The scope that a key needs. For a method that the path does not have, it is the highest
+    /// scope of the path, or `Read` if that is lower and the method is safe: a client that may use
+    /// the path learns that the method does not exist.
+    pub fn scope(&self, method: &Method) -> Option<Scope> {
+        if let Some(route) = self.route(method) {
+            return route.scope;
+        }
+        let most = self.routes.iter().map(|route| route.scope).max();
+        let most = most.unwrap_or(self.is_unknown().then_some(Admin));
+        if method.is_safe() { most.min(Some(Read)) } else { most }
+    }
+
+    /// Whether this is a health check, which no rate limit counts: a refusal would make a healthy
+    /// node look dead.
+    pub fn is_probe(&self, method: &Method) -> bool {
+        method.is_safe() && [LIVEZ.pattern, READYZ.pattern].contains(&self.pattern)
+    }
+
+    /// The kind of a request with this method. Nodes may be newer than the balancer, so an unknown
+    /// method may be an operator's request.
+    pub fn kind(&self, method: &Method) -> Kind {
+        let unknown = if method.is_safe() { Kind::Read } else { Kind::Order };
+        self.route(method).map_or(unknown, |route| route.kind)
+    }
+}
+
+/// The whole table.
+pub fn all() -> &'static [&'static Route] {
+    ROUTES
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_path_is_found_by_its_pattern() {
+        for path in &paths()[..paths().len() - 1] {
+            assert_eq!(find(path.pattern).pattern, path.pattern);
+        }
+        for (path, pattern) in [
+            ("/", "/"),
+            ("/v1/cluster/members", "/v1/cluster/members"),
+            ("/v1/cluster/members/4:promote", "/v1/cluster/members/{member}"),
+            ("/v1/boards/a%2Fb/players:batchGet", "/v1/boards/{board}/players:batchGet"),
+            ("/v1/cluster/members/", "unknown"),
+            ("/v1/cluster/members/4/5", "unknown"),
+            ("/add_vote/", "unknown"),
+            ("", "unknown"),
+        ] {
+            assert_eq!(find(path).pattern, pattern, "{path}");
+        }
+    }
+
+    #[test]
+    fn a_method_that_is_not_there_needs_what_the_path_needs() {
+        let scopes = |path: &str| {
+            let path = find(path);
+            [Method::GET, Method::HEAD, Method::POST, Method::DELETE].map(|it| path.scope(&it))
+        };
+        let (read, submit, admin) = (Some(Read), Some(Submit), Some(Admin));
+        assert_eq!(scopes("/add_vote"), [read, read, submit, submit]);
+        assert_eq!(scopes("/top_n_scores"), [read; 4]);
+        assert_eq!(scopes("/v1/backup"), [admin; 4]);
+        assert_eq!(scopes("/v1/boards/b"), [read, read, admin, admin]);
+        assert_eq!(scopes("/livez"), [None; 4]);
+        assert_eq!(scopes("/app.js"), [None; 4]);
+        assert_eq!(scopes("/v2"), [read, read, admin, admin], "whatever it is");
+    }
+
+    #[test]
+    fn of_the_balancers_paths_only_orders_for_the_launcher_need_an_operator() {
+        let scope = |method, path| BalancerPath::find(path).map(|path| path.scope(&method));
+        assert_eq!(scope(Method::POST, "/lb/launcher/kill/2"), Some(Admin));
+        assert_eq!(scope(Method::GET, "/lb/launcher"), Some(Read));
+        assert_eq!(scope(Method::GET, "/lb"), None);
+        for path in ["/lb/", "/lb/launchers", "/lb/status/"] {
+            assert_eq!(BalancerPath::find(path), Some(BalancerPath::Unknown), "{path}");
+        }
+    }
+
+    #[test]
+    fn only_what_nodes_recognise_or_what_changes_nothing_is_sent_again() {
+        let kind = |method, path| find(path).kind(&method);
+        assert_eq!(kind(Method::POST, "/add_vote"), Kind::Write);
+        assert_eq!(kind(Method::POST, "/v1/boards/b/players:batchGet"), Kind::Read);
+        assert_eq!(kind(Method::POST, "/v1/cluster/members/4:promote"), Kind::Order);
+        assert_eq!(kind(Method::HEAD, "/v1/cluster"), Kind::Read);
+        assert_eq!(kind(Method::POST, "/v2/orders"), Kind::Order);
+        assert_eq!(kind(Method::DELETE, "/v1/boards/b/players:batchGet"), Kind::Order);
+    }
+
+    /// A key with the scope `read` cannot change anything, and only an operator's key changes
+    /// boards, players and nodes.
+    #[test]
+    fn scopes_fit_kinds() {
+        for route in ROUTES {
+            let submits = ["/add_vote", "/v1/boards/{board}/scores", "/v1/boards/{board}/import"]
+                .contains(&route.pattern);
+            let least = match route.kind {
+                Kind::Read | Kind::Stream => None,
+                Kind::Write | Kind::Upload if submits => Some(Submit),
+                Kind::Write | Kind::Upload | Kind::Order => Some(Admin),
+            };
+            assert!(route.scope >= least, "{route:?}");
+            assert!(
+                route.kind != Kind::Read || route.method.is_safe() || route.scope == Some(Read)
+            );
+        }
+    }
+}

@@ -1,0 +1,85 @@
+//! The check of a score's metadata, on every way into the log. It is no part of the state machine,
+//! which applies and serves whatever the log has.
+
+use leaderboard_app_state::rules::METADATA_BYTES_MAX;
+use serde_json::Value;
+use serde_json::value::RawValue;
+
+/// Maximum nesting of arrays and objects. Responses add a few levels, and common JSON parsers stop
+/// at 64 or 128.
+const DEPTH_MAX: usize = 32;
+
+/// Why a text cannot be metadata.
+#[derive(Debug, thiserror::Error)]
+pub enum MetadataError {
+    #[error("is not JSON")]
+    NotJson,
+    #[error("has more than {METADATA_BYTES_MAX} bytes")]
+    TooLong,
+    #[error("is nested more than {DEPTH_MAX} levels deep")]
+    TooDeep,
+    /// Half of a surrogate pair, or a number beyond the range of `f64`.
+    #[error("cannot be kept: {0}")]
+    Unreadable(serde_json::Error),
+}
+
+/// The metadata as it is stored: without white space, its numbers digit for digit. `None` for
+/// `null`.
+pub fn checked(json: &str) -> Result<Option<String>, MetadataError> {
+    let json: &RawValue = serde_json::from_str(json).map_err(|_| MetadataError::NotJson)?;
+    let (json, depth) = match serde_json::from_str::<String>(json.get()) {
+        Ok(text) => (Value::from(text).to_string(), 0),
+        Err(_) => compact(json.get()),
+    };
+    if json.len() > usize::from(METADATA_BYTES_MAX) {
+        return Err(MetadataError::TooLong);
+    }
+    if depth > DEPTH_MAX {
+        return Err(MetadataError::TooDeep);
+    }
+    let value: Value = serde_json::from_str(&json).map_err(MetadataError::Unreadable)?;
+    Ok((!value.is_null()).then_some(json))
+}
+
+/// Valid JSON without the white space between its parts, and its depth.
+fn compact(json: &str) -> (String, usize) {
+    let (mut in_string, mut escaped) = (false, false);
+    let (mut depth, mut deepest) = (0, 0);
+    let stays = |character: &char| {
+        if in_string {
+            in_string = escaped || *character != '"';
+            escaped = !escaped && *character == '\\';
+            return true;
+        }
+        match character {
+            '"' => in_string = true,
+            '[' | '{' => depth += 1,
+            ']' | '}' => depth -= 1,
+            _ => {}
+        }
+        deepest = deepest.max(depth);
+        !character.is_ascii_whitespace()
+    };
+    let json = json.chars().filter(stays).collect();
+    (json, deepest)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn metadata_at_its_limits_is_kept_and_beyond_them_refused() {
+        let nested = |depth| "[".repeat(depth) + r#""[{""# + &"]".repeat(depth);
+        let text = |bytes: usize| format!("\"{}\"", "a".repeat(bytes - 2));
+        for json in [nested(DEPTH_MAX), text(4096)] {
+            assert_eq!(checked(&format!(" {json}\n")).unwrap(), Some(json));
+        }
+        assert!(matches!(checked(&nested(DEPTH_MAX + 1)), Err(MetadataError::TooDeep)));
+        assert!(matches!(checked(&text(4097)), Err(MetadataError::TooLong)));
+        assert!(matches!(checked("1 2"), Err(MetadataError::NotJson)));
+        for json in ["1e999", r#""\ud83d""#, r#"{"\ud83d":1}"#] {
+            assert!(matches!(checked(json), Err(MetadataError::Unreadable(_))), "{json}");
+        }
+    }
+}

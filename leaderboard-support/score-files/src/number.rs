@@ -1,0 +1,212 @@
+//! Scores as people and spreadsheets write them.
+
+use clap::ValueEnum;
+use leaderboard_app_state::types::Score;
+
+/// The character before the fraction of a number. The other one separates thousands.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum DecimalMark {
+    /// 1,234 is one thousand two hundred and thirty-four
+    #[value(name = ".", alias = "point")]
+    Point,
+    /// 1.234 is one thousand two hundred and thirty-four
+    #[value(name = ",", alias = "comma")]
+    Comma,
+}
+
+/// Why a text is not a score.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum NumberError {
+    #[error("the score is not a number")]
+    NotANumber,
+    #[error(
+        "the score is not a whole number: use a smaller unit, such as thousandths, on the whole board"
+    )]
+    NotWhole,
+    #[error("the score is beyond \u{b1}9007199254740991")]
+    TooLarge,
+    /// It has two meanings.
+    #[error("it can mean a thousand and more, or a fraction")]
+    Ambiguous,
+}
+
+use NumberError::{Ambiguous, NotANumber, NotWhole, TooLarge};
+
+/// Parses a score. `mark` decides about texts such as `1.234`, which are ambiguous otherwise.
+pub(crate) fn parse(text: &str, mark: Option<DecimalMark>) -> Result<Score, NumberError> {
+    let text: String = text.trim().chars().map(plain).collect();
+    let (is_negative, digits) = without_sign(text.trim());
+    let (mantissa, exponent) = match digits.split_once(['e', 'E']) {
+        None => (digits, None),
+        Some((mantissa, exponent)) => {
+            let exponent = exponent.parse::<i32>().map_err(|_| NotANumber)?;
+            (mantissa, Some(exponent.clamp(-400, 400)))
+        }
+    };
+    let (mut digits, fraction) = split(mantissa, mark, exponent.is_some())?;
+    digits.push_str(fraction);
+    if digits.is_empty() {
+        return Err(NotANumber);
+    }
+    let zeros = exponent.unwrap_or(0) - i32::try_from(fraction.len()).map_err(|_| NotANumber)?;
+    for _ in zeros..0 {
+        if digits.pop().is_some_and(|digit| digit != '0') {
+            return Err(NotWhole);
+        }
+    }
+    let digits = digits.trim_start_matches('0');
+    if digits.is_empty() {
+        return Ok(Score::default());
+    }
+    let zeros = usize::try_from(zeros).unwrap_or(0);
+    if digits.len() + zeros > 16 {
+        return Err(TooLarge);
+    }
+    let number: i64 = format!("{digits}{}", "0".repeat(zeros)).parse().map_err(|_| NotANumber)?;
+    Score::new(if is_negative { -number } else { number }).ok_or(TooLarge)
+}
+
+/// The ASCII character for one that looks or counts like it.
+fn plain(character: char) -> char {
+    let digit = |zero: char| char::from_digit(character as u32 - zero as u32, 10);
+    match character {
+        '０'..='９' => digit('０').unwrap_or(character),
+        '\u{660}'..='\u{669}' => digit('\u{660}').unwrap_or(character),
+        '\u{6f0}'..='\u{6f9}' => digit('\u{6f0}').unwrap_or(character),
+        '\u{2212}' | '\u{2013}' | '\u{2010}' | '\u{2011}' | '－' => '-',
+        '＋' => '+',
+        '，' => ',',
+        '．' => '.',
+        // Thousands in Switzerland, in Arabic, and in most of Europe.
+        '’' | '\u{66c}' | '_' => '\'',
+        character if character.is_whitespace() => ' ',
+        character => character,
+    }
+}
+
+/// Takes off the sign, also where accountants write it: `(12)` and `12-`.
+fn without_sign(text: &str) -> (bool, &str) {
+    let in_brackets = text.strip_prefix('(').and_then(|text| text.strip_suffix(')'));
+    let after =
+        || text.strip_suffix('-').filter(|text| text.starts_with(|c: char| c.is_ascii_digit()));
+    if let Some(text) = in_brackets.or_else(|| text.strip_prefix('-')).or_else(after) {
+        return (true, text.trim());
+    }
+    (false, text.strip_prefix('+').unwrap_or(text).trim_start())
+}
+
+/// Splits a number into the digits before and after its decimal mark.
+fn split(
+    text: &str,
+    mark: Option<DecimalMark>,
+    has_exponent: bool,
+) -> Result<(String, &str), NumberError> {
+    let is_mark = |c: char| c == ',' || c == '.';
+    let decimal = match text.rfind(is_mark) {
+        None => None,
+        Some(at) => {
+            let same = text[at..].chars().next().unwrap_or_default();
+            let count = text.matches(same).count();
+            let (before, after) = (&text[..at], &text[at + 1..]);
+            let has_other = before.contains(|c: char| is_mark(c) && c != same);
+            let could_be_thousands = after.len() == 3
+                && (1..=3).contains(&before.len())
+                && !before.starts_with('0')
+                && before.bytes().all(|byte| byte.is_ascii_digit());
+            match mark {
+                _ if count > 1 => None,
+                Some(DecimalMark::Point) => (same == '.').then_some(at),
+                Some(DecimalMark::Comma) => (same == ',').then_some(at),
+                None if has_other || has_exponent || !could_be_thousands => Some(at),
+                None => return Err(Ambiguous),
+            }
+        }
+    };
+    let (whole, fraction) = match decimal {
+        None => (text, ""),
+        Some(at) => (&text[..at], &text[at + 1..]),
+    };
+    if !fraction.bytes().all(|byte| byte.is_ascii_digit()) {
+        return Err(NotANumber);
+    }
+    let Some(separator) = whole.chars().find(|c| !c.is_ascii_digit()) else {
+        return Ok((whole.to_owned(), fraction));
+    };
+    if !matches!(separator, ',' | '.' | ' ' | '\'') {
+        return Err(NotANumber);
+    }
+    // In India, only the last group has three digits.
+    let groups: Vec<&str> = whole.split(separator).collect();
+    let are_digits = groups.iter().all(|it| it.bytes().all(|byte| byte.is_ascii_digit()));
+    let (first, last) = (groups[0].len(), groups[groups.len() - 1].len());
+    let inner = &groups[1..groups.len() - 1];
+    let fit = inner.iter().all(|it| it.len() == 3) || inner.iter().all(|it| it.len() == 2);
+    if !are_digits || !(1..=3).contains(&first) || last != 3 || !fit {
+        return Err(NotANumber);
+    }
+    Ok((groups.concat(), fraction))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn scores_are_read_as_they_are_written() {
+        for (text, expected) in [
+            ("10", Ok(10)),
+            (" +10 ", Ok(10)),
+            ("-3", Ok(-3)),
+            ("\u{2212}3", Ok(-3)),
+            ("(1,234,567)", Ok(-1_234_567)),
+            ("12-", Ok(-12)),
+            ("1.25E7", Ok(12_500_000)),
+            ("1,25E+07", Ok(12_500_000)),
+            ("1.234e3", Ok(1234)),
+            ("12.0", Ok(12)),
+            ("12,00", Ok(12)),
+            ("1,234.00", Ok(1234)),
+            ("1.234,00", Ok(1234)),
+            ("12,500,000", Ok(12_500_000)),
+            ("12.500.000", Ok(12_500_000)),
+            ("1,25,00,000", Ok(12_500_000)),
+            ("12\u{a0}500\u{202f}000", Ok(12_500_000)),
+            ("12’500’000", Ok(12_500_000)),
+            ("１２", Ok(12)),
+            ("٣", Ok(3)),
+            ("0.000", Ok(0)),
+            ("007", Ok(7)),
+            ("9007199254740991", Ok(9_007_199_254_740_991)),
+            ("9007199254740992", Err(TooLarge)),
+            ("1e999999999", Err(TooLarge)),
+            ("1e9999999999999", Err(NotANumber)),
+            ("1.5", Err(NotWhole)),
+            ("0.125", Err(NotWhole)),
+            ("1e-3", Err(NotWhole)),
+            ("1.234", Err(Ambiguous)),
+            ("-1,234", Err(Ambiguous)),
+            ("", Err(NotANumber)),
+            ("-", Err(NotANumber)),
+            (".", Err(NotANumber)),
+            ("e5", Err(NotANumber)),
+            ("--5", Err(NotANumber)),
+            ("NaN", Err(NotANumber)),
+            ("inf", Err(NotANumber)),
+            ("12 34", Err(NotANumber)),
+            ("1,23,4", Err(NotANumber)),
+            ("0x10", Err(NotANumber)),
+            ("10 points", Err(NotANumber)),
+        ] {
+            assert_eq!(parse(text, None).map(Score::get), expected, "{text:?}");
+        }
+    }
+
+    #[test]
+    fn the_decimal_mark_decides_what_is_ambiguous() {
+        let parse = |text, mark| parse(text, Some(mark)).map(Score::get);
+        assert_eq!(parse("1.234", DecimalMark::Comma), Ok(1234));
+        assert_eq!(parse("1.234", DecimalMark::Point), Err(NotWhole));
+        assert_eq!(parse("1,234", DecimalMark::Point), Ok(1234));
+        assert_eq!(parse("1,000", DecimalMark::Comma), Ok(1));
+    }
+}

@@ -1,0 +1,128 @@
+//! The output of `redis-cli zrange KEY 0 -1 withscores`: a player and a score by turns. In a terminal,
+//! each has a number before it, and texts are in quotes.
+
+use std::io::Read;
+
+use super::number::{self, DecimalMark, NumberError};
+use super::text::{Text, utf8};
+use super::{BadRow, Fault, Row, columns, stop};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Redis {
+    Piped,
+    /// With numbers and quotes.
+    Terminal,
+}
+
+impl Redis {
+    /// Recognises the output by its first lines. If it `is_told` that it is one, a player may also
+    /// be called like the column of a table.
+    pub(crate) fn find(head: &[u8], is_told: bool) -> Option<Self> {
+        let head = String::from_utf8_lossy(head);
+        let lines = head.split(['\r', '\n']).map(str::trim).filter(|line| !line.is_empty());
+        let lines: Vec<&str> = lines.take(50).collect();
+        // The command itself may have been copied too.
+        if lines
+            .iter()
+            .take(3)
+            .any(|line| without_numbers(line).is_some_and(|it| it.starts_with('"')))
+        {
+            return Some(Self::Terminal);
+        }
+        let is_number = |line: &str| {
+            line.ends_with("inf")
+                || line.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'+' | b'-' | b'.' | b'e'))
+        };
+        let mut pairs = lines.chunks_exact(2);
+        let is_header = !is_told && lines.first().is_some_and(|line| columns::is_name(line));
+        (lines.len() > 1 && !is_header && pairs.all(|pair| is_number(pair[1])))
+            .then_some(Self::Piped)
+    }
+
+    /// The next player and score.
+    pub(crate) fn next<R: Read>(self, text: &mut Text<R>) -> Result<Option<Row>, Fault> {
+        let Some((line, player, after_gap)) = self.next_item(text)? else { return Ok(None) };
+        // An empty line may also separate two outputs.
+        if after_gap
+            && number::parse(&player, Some(DecimalMark::Point)) != Err(NumberError::NotANumber)
+        {
+            let why = "it follows an empty line: if that is a player without a name, and this the \
+                       score, remove both lines; if not, remove only the empty one";
+            return stop(line, why);
+        }
+        let Some((at, score, _)) = self.next_item(text)? else {
+            return stop(line, "the score of the last player is missing: is the output complete?");
+        };
+        let parsed = number::parse(&score, Some(DecimalMark::Point));
+        if parsed == Err(NumberError::NotANumber) && !score.ends_with("inf") {
+            return stop(
+                at,
+                format!("here should be the score of {player:?}, added by `withscores`"),
+            );
+        }
+        BadRow { line, player, score, ..BadRow::default() }.with_score(parsed)
+    }
+
+    /// The next player or score, its line, and whether that follows an empty one in a pipe.
+    fn next_item<R: Read>(self, text: &mut Text<R>) -> Result<Option<(u64, String, bool)>, Fault> {
+        let mut after_gap = false;
+        while let Some((line, item)) = text.next_line()? {
+            match self {
+                Self::Piped if !item.trim().is_empty() => {
+                    return Ok(Some((line, item.trim().to_owned(), after_gap)));
+                }
+                Self::Piped => after_gap = true,
+                Self::Terminal => {
+                    if let Some(item) = without_numbers(&item) {
+                        let item = item.strip_prefix("(double) ").unwrap_or(item);
+                        return unquoted(line, item).map(|item| Some((line, item, false)));
+                    }
+                }
+            }
+        }
+        Ok(None)
+    }
+}
+
+/// The item after the numbers of its list, as in `1) "alice"` and `1) 1) "alice"`.
+fn without_numbers(line: &str) -> Option<&str> {
+    let after_one = |text: &'_ str| -> Option<usize> {
+        let rest = text.trim_start().trim_start_matches(|c: char| c.is_ascii_digit());
+        let has_digits = rest.len() < text.trim_start().len();
+        rest.strip_prefix(") ").filter(|_| has_digits).map(|rest| text.len() - rest.len())
+    };
+    let mut item = &line[after_one(line)?..];
+    while let Some(at) = after_one(item) {
+        item = &item[at..];
+    }
+    Some(item.trim())
+}
+
+/// Undoes the quotes and escapes of `redis-cli`.
+fn unquoted(line: u64, item: &str) -> Result<String, Fault> {
+    let Some(item) = item.strip_prefix('"').and_then(|item| item.strip_suffix('"')) else {
+        return Ok(item.to_owned());
+    };
+    let mut bytes = Vec::with_capacity(item.len());
+    let mut rest = item.bytes();
+    while let Some(byte) = rest.next() {
+        let escaped = if byte == b'\\' { rest.next() } else { None };
+        bytes.push(match escaped {
+            None => byte,
+            Some(b'n') => b'\n',
+            Some(b'r') => b'\r',
+            Some(b't') => b'\t',
+            Some(b'a') => 7,
+            Some(b'b') => 8,
+            Some(b'x') => {
+                let mut digit = || char::from(rest.next().unwrap_or_default()).to_digit(16);
+                match (digit(), digit()) {
+                    (Some(high), Some(low)) => u8::try_from(16 * high + low).unwrap_or_default(),
+                    _ => return stop(line, "an escape \\x in it is not complete"),
+                }
+            }
+            Some(other) => other,
+        });
+    }
+    utf8(line, bytes)
+}

@@ -1,0 +1,169 @@
+//! The text of a file: UTF-8, whatever its encoding was, in lines.
+
+use std::io::{self, Read};
+
+use encoding_rs::{CoderResult, Decoder, Encoding, UTF_8, UTF_16BE, UTF_16LE};
+
+use super::{Fault, stop};
+
+/// How much of the text is looked at to find out the format.
+const HEAD_BYTES: usize = 64 << 10;
+/// The longest line, and the longest JSON value.
+pub(crate) const ITEM_BYTES_MAX: usize = 64 << 10;
+const PIECE_BYTES: usize = 16 << 10;
+
+/// A text that is read piece by piece.
+pub(crate) struct Text<R> {
+    from: R,
+    /// `None` for UTF-8, whose errors belong to a line and are found there.
+    decoder: Option<Decoder>,
+    ready: Vec<u8>,
+    /// The begin of what has not been taken.
+    at: usize,
+    is_over: bool,
+    /// The number of the next line, from 1.
+    line: u64,
+}
+
+impl<R: Read> Text<R> {
+    /// Opens a file. Without `encoding`, its first bytes decide.
+    pub(crate) fn open(mut from: R, encoding: Option<&str>) -> Result<Self, Fault> {
+        let mut first = [0; 4];
+        let mut read = 0;
+        while read < first.len() {
+            match from.read(&mut first[read..]) {
+                Ok(0) => break,
+                Ok(more) => read += more,
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+                Err(error) => return Err(error.into()),
+            }
+        }
+        let first = &first[..read];
+        refuse_other_files(first)?;
+        let (encoding, mark) = match (Encoding::for_bom(first), encoding) {
+            (Some(found), _) => found,
+            (None, Some(name)) => match Encoding::for_label(name.trim().as_bytes()) {
+                Some(encoding) => (encoding, 0),
+                None => {
+                    return stop(
+                        1,
+                        format!("{name:?} is not the name of an encoding, such as windows-1252"),
+                    );
+                }
+            },
+            (None, None) => match first {
+                [1..=255, 0, ..] => (UTF_16LE, 0),
+                [0, 1..=255, ..] => (UTF_16BE, 0),
+                _ => (UTF_8, 0),
+            },
+        };
+        let decoder = (encoding != UTF_8).then(|| encoding.new_decoder_without_bom_handling());
+        let mut text = Self { from, decoder, ready: Vec::new(), at: 0, is_over: false, line: 1 };
+        text.take_in(&first[mark..], false);
+        while text.rest().len() < HEAD_BYTES && text.read_more()? {}
+        Ok(text)
+    }
+
+    /// The beginning of what has not been taken.
+    pub(crate) fn rest(&self) -> &[u8] {
+        &self.ready[self.at..]
+    }
+
+    pub(crate) const fn line(&self) -> u64 {
+        self.line
+    }
+
+    fn take_in(&mut self, bytes: &[u8], is_last: bool) {
+        self.ready.drain(..self.at);
+        self.at = 0;
+        let Some(decoder) = &mut self.decoder else {
+            self.ready.extend_from_slice(bytes);
+            return;
+        };
+        let room = decoder.max_utf8_buffer_length(bytes.len()).unwrap_or(4 * bytes.len() + 16);
+        let before = self.ready.len();
+        self.ready.resize(before + room, 0);
+        let (result, _, written, _) =
+            decoder.decode_to_utf8(bytes, &mut self.ready[before..], is_last);
+        debug_assert_eq!(result, CoderResult::InputEmpty, "there was room for all");
+        self.ready.truncate(before + written);
+    }
+
+    /// Reads more of the file. Returns false at its end.
+    fn read_more(&mut self) -> io::Result<bool> {
+        if self.is_over {
+            return Ok(false);
+        }
+        let mut piece = [0; PIECE_BYTES];
+        let read = loop {
+            match self.from.read(&mut piece) {
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+                read => break read?,
+            }
+        };
+        self.is_over = read == 0;
+        self.take_in(&piece[..read], self.is_over);
+        Ok(!self.is_over)
+    }
+
+    /// The next byte, which stays.
+    pub(crate) fn peek(&mut self) -> io::Result<Option<u8>> {
+        while self.at == self.ready.len() {
+            if !self.read_more()? && self.at == self.ready.len() {
+                return Ok(None);
+            }
+        }
+        Ok(Some(self.ready[self.at]))
+    }
+
+    /// Takes the next byte.
+    pub(crate) fn next_byte(&mut self) -> io::Result<Option<u8>> {
+        let next = self.peek()?;
+        if let Some(byte) = next {
+            self.at += 1;
+            // A line ends with LF, CR LF, or CR alone.
+            let ends = byte == b'\n' || byte == b'\r' && self.peek()? != Some(b'\n');
+            self.line += u64::from(ends);
+        }
+        Ok(next)
+    }
+
+    /// Takes the next line, without its end, and its number.
+    pub(crate) fn next_line(&mut self) -> Result<Option<(u64, String)>, Fault> {
+        let line = self.line;
+        let mut bytes = Vec::new();
+        if self.peek()?.is_none() {
+            return Ok(None);
+        }
+        while let Some(byte) = self.next_byte()? {
+            match byte {
+                _ if self.line > line => break,
+                b'\r' if self.peek()? == Some(b'\n') => {}
+                _ if bytes.len() < ITEM_BYTES_MAX => bytes.push(byte),
+                _ => return stop(line, format!("it has more than {ITEM_BYTES_MAX} bytes")),
+            }
+        }
+        utf8(line, bytes).map(|text| Some((line, text)))
+    }
+}
+
+/// The bytes as text.
+pub(crate) fn utf8(line: u64, bytes: Vec<u8>) -> Result<String, Fault> {
+    String::from_utf8(bytes).or_else(|_| {
+        stop(line, "it is not UTF-8: name the encoding of the file, as in --encoding windows-1252")
+    })
+}
+
+/// Refuses files that are no text, by their first bytes.
+fn refuse_other_files(first: &[u8]) -> Result<(), Fault> {
+    let what = match first {
+        [b'P', b'K', 3, 4] => "an Excel workbook or a zip file: save it as CSV, or unpack it",
+        [0xd0, 0xcf, 0x11, 0xe0] => "an old Excel workbook: save it as CSV",
+        [0x1f, 0x8b, ..] => "compressed: unpack it first, as in `gunzip -c FILE`, and import `-`",
+        [0x28, 0xb5, 0x2f, 0xfd] => {
+            "compressed: unpack it first, as in `zstd -dc FILE`, and import `-`"
+        }
+        _ => return Ok(()),
+    };
+    stop(1, format!("the file is {what}"))
+}

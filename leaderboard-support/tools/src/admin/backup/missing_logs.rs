@@ -1,0 +1,125 @@
+//! The source of a backup when so many nodes have lost their log files that none can lead.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use leaderboard_app_http::address::NodeAddress;
+
+use crate::client::Client;
+use crate::client::view::ClusterView;
+
+/// The time limit of each node, which answers from its memory.
+const PATIENCE: Duration = Duration::from_secs(2);
+
+/// A node whose memory has every acknowledged write, and its address. `None` unless enough nodes
+/// without their logs answer.
+pub(super) async fn last_copy(client: &Client) -> Option<(u64, NodeAddress)> {
+    let view_at = async |address: &NodeAddress| {
+        client.describe(address.as_str(), PATIENCE).await.ok().map(|(view, _)| view)
+    };
+    let mut nodes = BTreeMap::new();
+    let mut members = Vec::new();
+    for address in &client.endpoints {
+        let Some(view) = view_at(address).await else { continue };
+        members.extend(view.members.iter().filter_map(|it| it.http.as_ref()?.parse().ok()));
+        nodes.insert(view.node, (address.clone(), view));
+    }
+    members.sort_by_key(NodeAddress::to_string);
+    members.dedup_by_key(|address| address.to_string());
+    // Last, so that a node's own address replaces that of a balancer, which may ask any node.
+    for address in members {
+        let Some(view) = view_at(&address).await else { continue };
+        nodes.insert(view.node, (address, view));
+    }
+    let node = choose(&nodes.values().map(|(_, view)| view).collect::<Vec<_>>())?;
+    nodes.remove(&node).map(|(address, _)| (node, address))
+}
+
+/// Every acknowledged write is in the logs of a majority. If half of the voters have lost their
+/// files, one of them is in each majority, and so the most up-to-date of their logs has all those
+/// writes (§5.4.1). `None` also if that holds for several clusters, because either may be meant.
+fn choose(views: &[&ClusterView]) -> Option<u64> {
+    let mut clusters: BTreeMap<_, Vec<_>> = BTreeMap::new();
+    for &view in views.iter().filter(|view| end(view).is_some()) {
+        clusters.entry((&view.cluster, &view.cluster_id)).or_default().push(view);
+    }
+    let mut chosen = clusters.values().filter_map(|lost| {
+        let best = lost.iter().max_by_key(|view| end(view))?;
+        let voters = best.members.iter().filter(|member| member.votes());
+        let count =
+            voters.clone().filter(|voter| lost.iter().any(|it| it.node == voter.id)).count();
+        (count > 0 && 2 * count >= voters.count()).then_some(best.node)
+    });
+    chosen.next().filter(|_| chosen.next().is_none())
+}
+
+/// The term and index at which a missing log ends, if the node's memory has all of it. A node that
+/// was still restoring a snapshot has acknowledged more than it can save.
+fn end(view: &ClusterView) -> Option<(u64, u64)> {
+    let missing = view.missing_log().filter(|it| it.last_index >= view.last_index)?;
+    Some((missing.last_term, missing.last_index))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    /// Three voters, whose missing logs end at these terms and indexes.
+    fn views(ends: &[Option<(u64, u64)>]) -> Vec<ClusterView> {
+        let view = |(node, end): (u64, &Option<(u64, u64)>)| {
+            let members = [1, 2, 3].map(|id| json!({ "id": id, "kind": "voter", "healthy": true }));
+            let missing = end
+                .map(|(term, index)| json!({ "file": "", "last_term": term, "last_index": index }));
+            let view = json!({
+                "cluster": "c", "node": node, "role": "follower", "term": 3, "members": members,
+                "last_index": 0, "commit_index": 0, "applied_index": 0, "snapshot_index": 0,
+                "digest": "", "log": { "space": "ample", "missing": missing },
+            });
+            serde_json::from_value(view).unwrap()
+        };
+        (1..).zip(ends).map(view).collect()
+    }
+
+    fn among(views: &[ClusterView]) -> Option<u64> {
+        choose(&views.iter().collect::<Vec<_>>())
+    }
+
+    fn chosen(ends: &[Option<(u64, u64)>]) -> Option<u64> {
+        among(&views(ends))
+    }
+
+    #[test]
+    fn node_of_another_cluster_with_the_same_name_does_not_count() {
+        let mut views = views(&[Some((1, 9)), Some((5, 50)), Some((1, 8))]);
+        for (view, id) in views.iter_mut().zip(["a", "b", "a"]) {
+            view.cluster_id = Some(id.to_owned());
+        }
+        assert_eq!(among(&views[..2]), None);
+        assert_eq!(among(&views), Some(1));
+        views[1].members.retain(|member| member.id == 2);
+        assert_eq!(among(&views), None, "either cluster may be meant");
+    }
+
+    #[test]
+    fn node_whose_restore_was_aborted_does_not_count() {
+        let mut views = views(&[Some((1, 9)), Some((1, 3)), Some((1, 20))]);
+        views[1].last_index = 20;
+        assert_eq!(among(&views[..2]), None);
+        assert_eq!(among(&views), Some(3));
+    }
+
+    #[test]
+    fn choice_among_half_of_the_voters_is_the_most_up_to_date_log() {
+        assert_eq!(chosen(&[Some((1, 9)), Some((2, 7)), Some((2, 6))]), Some(2));
+        assert_eq!(chosen(&[Some((1, 9)), None, Some((1, 10))]), Some(3));
+    }
+
+    #[test]
+    fn choice_among_fewer_is_refused() {
+        assert_eq!(chosen(&[Some((1, 9))]), None);
+        assert_eq!(chosen(&[Some((1, 9)), None, None]), None);
+        assert_eq!(chosen(&[None, None, None]), None);
+    }
+}

@@ -1,0 +1,313 @@
+//! `leaderboard status`: a line for each node, with its own view of the cluster.
+
+use std::io;
+use std::time::Duration;
+
+use clap::Args;
+use futures_util::future::join_all;
+use serde_json::{Value, json};
+use tokio::time::Instant;
+
+use super::survey;
+use crate::client::Client;
+use crate::client::args::{EndpointArgs, duration};
+use crate::client::view::ClusterView;
+use crate::exit::{FAILED, Failure};
+use crate::output::table::{or_dash, table};
+use crate::output::{Output, console, progress, say};
+
+mod network;
+mod problems;
+use problems::{Finding, Kind, problems};
+
+pub(crate) const STATUS_HELP: &str = "\
+Without --endpoints, shows all members of the cluster; with it, exactly these nodes.
+It looks for problems at all members, also if it is given only one, or a balancer.
+MEMBERS counts voters+learners. Two nodes with the same APPLIED index must have the
+same digest. -o json also shows each node's queues and latest events.
+
+Examples:
+  leaderboard status
+  leaderboard status --watch
+  leaderboard status --wait 1m && systemctl restart leaderboard-node
+  leaderboard status --endpoints 10.0.0.1:8081,10.0.0.2:8081 -o json
+  leaderboard status -o json | jq -c '.[] | .endpoint, .cluster.events[]'
+
+Exit codes: 0 there is no problem, at most a note; 1 there is a problem, and the
+output shows what to do; 2 bad usage.";
+
+/// Options of `leaderboard status`.
+#[derive(Clone, Debug, Args)]
+pub(crate) struct StatusArgs {
+    #[command(flatten)]
+    endpoints: EndpointArgs,
+    /// Refresh every second until Ctrl-C
+    #[arg(long)]
+    watch: bool,
+    /// Wait until the cluster is healthy and no node lags behind, for at most this long (e.g. 30s, 5m)
+    #[arg(long, value_name = "DURATION", value_parser = duration, conflicts_with = "watch")]
+    wait: Option<Duration>,
+    /// Output format
+    #[arg(short, long, value_name = "FORMAT", default_value = "text")]
+    output: Output,
+}
+
+/// The interval of `--watch`.
+const INTERVAL: Duration = Duration::from_secs(1);
+
+/// The pause before the nodes are asked again, for `--wait` and for temporary problems.
+const PAUSE: Duration = Duration::from_millis(100);
+
+/// How long a temporary problem, such as an election, may last before it is reported.
+const PATIENCE: Duration = Duration::from_secs(3);
+
+const HEAD: [&str; 12] = [
+    "ENDPOINT", "ID", "ROLE", "LEADER", "TERM", "MEMBERS", "LAST", "COMMIT", "APPLIED", "SNAPSHOT",
+    "DIGEST", "VERSION",
+];
+
+/// How many characters of a digest are shown, which is enough to distinguish two.
+const DIGEST_SHOWN: usize = 12;
+
+/// The answer of one address.
+struct Report {
+    endpoint: String,
+    said: Result<(ClusterView, Value), String>,
+}
+
+/// The result of asking everybody once.
+#[derive(Default)]
+struct Round {
+    /// The answers of the given addresses.
+    lines: Vec<Report>,
+    /// The views of these nodes and of the other members.
+    views: Vec<ClusterView>,
+    /// The only given address is that of a balancer which refuses writes.
+    refuses_writes: bool,
+}
+
+/// Shows the status once, now or after `--wait`, or repeatedly with `--watch`.
+pub(crate) async fn run(args: &StatusArgs) -> Result<(), Failure> {
+    let client = args.endpoints.client()?;
+    if let Some(wait) = args.wait {
+        return wait_until_well(&client, wait, args.output).await;
+    }
+    if !args.watch {
+        let (round, found) = look(&client, &endpoints(&client).await?.0).await;
+        return show(&round.lines, &found, args.output, "");
+    }
+    // A terminal shows only the last status; in a file, they follow each other.
+    let before = if console::is_terminal(&io::stdout()) { "\u{1b}[H\u{1b}[2J" } else { "" };
+    let mut interrupted = std::pin::pin!(console::ctrl_c());
+    let (mut last, mut was_unsettled) = (Round::default(), false);
+    loop {
+        let round = async {
+            let shown = match endpoints(&client).await {
+                Ok((endpoints, _)) => {
+                    let round = Round::ask(&client, &endpoints).await;
+                    let mut found = round.findings(&last);
+                    // A temporary problem counts in the second round in a row.
+                    if !std::mem::replace(&mut was_unsettled, is_unsettled(&found)) {
+                        found.retain(|it| it.kind != Kind::Temporary);
+                    }
+                    last = round;
+                    show(&last.lines, &found, args.output, before)
+                }
+                Err(nobody) => Err(nobody),
+            };
+            if let Err(Failure { message, .. }) = shown {
+                say(&message);
+            }
+            tokio::time::sleep(INTERVAL).await;
+        };
+        tokio::select! {
+            () = round => {}
+            () = &mut interrupted => return Ok(()),
+        }
+    }
+}
+
+fn is_unsettled(found: &[Finding]) -> bool {
+    found.iter().any(|finding| finding.kind == Kind::Temporary)
+}
+
+/// Asks all nodes, and repeats that while a problem may be temporary.
+async fn look(client: &Client, endpoints: &[String]) -> (Round, Vec<Finding>) {
+    let begun = Instant::now();
+    let first = Round::ask(client, endpoints).await;
+    let mut found = first.findings(&Round::default());
+    let mut last = None;
+    // However long the first round took: one round cannot tell a standstill from a moment's lag.
+    while is_unsettled(&found) && (last.is_none() || begun.elapsed() < PATIENCE) {
+        tokio::time::sleep(PAUSE).await;
+        found = last.insert(Round::ask(client, endpoints).await).findings(&first);
+    }
+    (last.unwrap_or(first), found)
+}
+
+/// Waits until there is no problem and all members have the entries that existed at the start, then
+/// shows the status. Also shows it if that takes too long.
+async fn wait_until_well(client: &Client, wait: Duration, output: Output) -> Result<(), Failure> {
+    let begun = Instant::now();
+    let endpoints = loop {
+        match endpoints(client).await {
+            Err(_nobody_yet) if begun.elapsed() < wait => tokio::time::sleep(PAUSE).await,
+            endpoints => break endpoints?.0,
+        }
+    };
+    let (mut goal, mut last) = (None, Round::default());
+    loop {
+        let round = Round::ask(client, &endpoints).await;
+        let mut found = round.findings(&last);
+        // Lasting problems are reported, but not waited for.
+        let mut is_done = round.lines.iter().all(|it| it.said.is_ok()) && !is_unsettled(&found);
+        if is_done && found.iter().all(|it| it.kind != Kind::Lasting) {
+            let behind = round.behind(&mut goal);
+            is_done = behind.is_none();
+            found.extend(behind.map(|text| Kind::Temporary.of(text)));
+        }
+        if is_done || begun.elapsed() >= wait {
+            for finding in found.iter_mut().filter(|it| it.kind == Kind::AllowsRestart) {
+                finding.kind = Kind::Note;
+            }
+            return show(&round.lines, &found, output, "");
+        }
+        last = round;
+        tokio::time::sleep(PAUSE).await;
+    }
+}
+
+impl Round {
+    async fn ask(client: &Client, endpoints: &[String]) -> Self {
+        let lines = join_all(endpoints.iter().map(|endpoint| async move {
+            let said = client.describe(endpoint, client.timeout).await;
+            Report { endpoint: endpoint.clone(), said }
+        }));
+        let lines = lines.await;
+        let given = lines.iter().filter_map(|line| Some(line.said.as_ref().ok()?.0.clone()));
+        let [answered, silent] = [true, false].map(|answers| {
+            let lines = lines.iter().filter(|it| it.said.is_ok() == answers);
+            lines.map(|it| it.endpoint.as_str()).collect::<Vec<_>>()
+        });
+        let views = survey::complete(client, given, &answered, &silent).await;
+        let refuses_writes = match (&answered[..], &silent[..]) {
+            ([only], []) => survey::refuses_writes(client, only).await,
+            _ => false,
+        };
+        Self { lines, views, refuses_writes }
+    }
+
+    /// The findings in these answers. `before` has the answers from a moment ago.
+    fn findings(&self, before: &Self) -> Vec<Finding> {
+        let silent = self.lines.iter().filter(|line| line.said.is_err()).count();
+        let text = format!("{silent} of {} do not answer", self.lines.len());
+        let mut found = Vec::from_iter((silent > 0).then(|| Kind::Lasting.of(text)));
+        let text = "the balancer refuses writes, because too few of its nodes answer: start them, \
+            or take outdated addresses out of its --nodes";
+        found.extend(self.refuses_writes.then(|| Kind::Temporary.of(text.to_owned())));
+        found.extend(problems(&Vec::from_iter(&self.views), &Vec::from_iter(&before.views)));
+        if found.iter().all(|it| matches!(it.kind, Kind::Note | Kind::AllowsRestart)) {
+            found.extend(survey::unseen(&self.views).iter().map(|member| {
+                Kind::Note.of(format!(
+                    "node {} cannot be asked from here, so only the others' view of it counts: \
+                     list it or a balancer in --endpoints",
+                    member.id
+                ))
+            }));
+        }
+        found
+    }
+
+    /// Why it is not certain that all members have the entries up to `goal`. The first call sets that.
+    fn behind(&self, goal: &mut Option<u64>) -> Option<String> {
+        // A node that has just started does not know yet what is committed. The leader has all of it.
+        let Some(leader) = survey::reference(&self.views).filter(|view| view.leads()) else {
+            let text = "only the leader knows whether all have caught up: list it in --endpoints";
+            return Some(text.to_owned());
+        };
+        if leader.bootstrapping {
+            return Some(
+                "the log does not name the data directories of all members yet".to_owned(),
+            );
+        }
+        let goal = *goal.get_or_insert(leader.last_index);
+        leader.members.iter().find_map(|member| {
+            let (verb, index) = match self.views.iter().find(|view| view.node == member.id) {
+                Some(view) => ("applied", view.applied_index),
+                None => ("stored", member.match_index.unwrap_or_default()),
+            };
+            (index < goal)
+                .then(|| format!("node {} has {verb} {index} of {goal} entries", member.id))
+        })
+    }
+}
+
+/// Shows the status, the notes and the problems.
+fn show(lines: &[Report], found: &[Finding], output: Output, before: &str) -> Result<(), Failure> {
+    let text = match output {
+        Output::Text => table(&HEAD, &lines.iter().map(row).collect::<Vec<_>>()),
+        Output::Json => Value::Array(lines.iter().map(object).collect()).to_string(),
+    };
+    // One write, so that the screen does not flicker.
+    say(&format!("{before}{text}"));
+    let (notes, problems): (Vec<_>, Vec<_>) = found.iter().partition(|it| it.kind == Kind::Note);
+    for note in notes {
+        progress(&format!("note: {}", note.text));
+    }
+    if problems.is_empty() {
+        return Ok(());
+    }
+    let message: Vec<&str> = problems.iter().map(|problem| &*problem.text).collect();
+    Err(Failure { exit_code: FAILED, message: message.join("\n") })
+}
+
+/// The given addresses, or those of all known members, and how many members have no known address.
+pub(crate) async fn endpoints(client: &Client) -> Result<(Vec<String>, usize), Failure> {
+    if !client.guessing {
+        return Ok((client.endpoints.iter().map(ToString::to_string).collect(), 0));
+    }
+    let (view, _) = client.describe_any().await?;
+    let known: Vec<String> = view.members.iter().filter_map(|member| member.http.clone()).collect();
+    for member in view.members.iter().filter(|member| member.http.is_none()) {
+        progress(&format!(
+            "where node {} answers HTTP is unknown: start it if it does not run, or else start it \
+             with --advertise, or list it in --endpoints",
+            member.id
+        ));
+    }
+    let missing = view.members.len() - known.len();
+    Ok((known, missing))
+}
+
+fn row(Report { endpoint, said }: &Report) -> Vec<String> {
+    let (view, _) = match said {
+        Ok(said) => said,
+        Err(why) => return vec![endpoint.clone(), "-".to_owned(), why.clone()],
+    };
+    let learners = view.members.iter().filter(|member| !member.votes()).count();
+    let members = match (view.members.len() - learners, learners) {
+        (voters, 0) => voters.to_string(),
+        (voters, learners) => format!("{voters}+{learners}"),
+    };
+    vec![
+        endpoint.clone(),
+        view.node.to_string(),
+        view.role.clone(),
+        or_dash(view.leader),
+        view.term.to_string(),
+        members,
+        view.last_index.to_string(),
+        view.commit_index.to_string(),
+        view.applied_index.to_string(),
+        view.snapshot_index.to_string(),
+        view.digest.chars().take(DIGEST_SHOWN).collect(),
+        or_dash(view.build.as_ref()),
+    ]
+}
+
+fn object(Report { endpoint, said }: &Report) -> Value {
+    match said {
+        Ok((_, said)) => json!({ "endpoint": endpoint, "cluster": said }),
+        Err(why) => json!({ "endpoint": endpoint, "error": why }),
+    }
+}

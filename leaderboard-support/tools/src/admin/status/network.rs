@@ -1,0 +1,57 @@
+//! Members that are gone, and links between members that do not work.
+
+use crate::client::view::{ClusterView, LinkView, MemberView, printable};
+
+/// The reports of the other nodes on their links to this member, and of its leader on its answers.
+pub(super) fn faults(
+    member: &MemberView,
+    views: &[&ClusterView],
+    reference: &ClusterView,
+) -> Vec<String> {
+    let id = member.id;
+    let links: Vec<(u64, &LinkView)> = (views.iter())
+        .filter(|view| reference.member(view.node).is_some())
+        .filter_map(|view| Some((view.node, view.links.iter().find(|link| link.id == id)?)))
+        .collect();
+    let (up, down): (Vec<_>, Vec<_>) = links.into_iter().partition(|(_, link)| link.connected);
+    let stalled: Vec<_> = up.iter().copied().filter(|(_, link)| link.stalled).collect();
+    let own = views.iter().find(|view| view.node == id);
+    let mut found = Vec::new();
+    if let Some((_, link)) = down.iter().max_by_key(|(_, link)| link.error.is_some()) {
+        let why = link.error.as_ref().map(|error| format!(" ({error})")).unwrap_or_default();
+        let (from, at) = (nodes(&down), printable(&format!("{}{why}", link.address)));
+        found.push(if own.is_none() && up.is_empty() {
+            format!(
+                "node {id} is down or cut off: {from} cannot reach it at {at}. Start it, or check \
+                 the network; if it is gone for good, run `leaderboard members remove {id}`"
+            )
+        } else {
+            format!(
+                "the network fails: {from} cannot reach node {id} at {at}, although it runs. Check \
+                 firewalls, routes, DNS and certificates"
+            )
+        });
+    }
+    if !stalled.is_empty() {
+        found.push(format!(
+            "the network loses large packets: small messages of {} reach node {id}, but entries do \
+             not. Check the MTU",
+            nodes(&stalled)
+        ));
+    }
+    let has_told_why = own.is_some_and(|view| view.stall.is_some());
+    if found.is_empty() && !has_told_why && reference.leads() && !member.healthy {
+        found.push(format!(
+            "node {id} does not answer its leader, or still loads its state: see its log"
+        ));
+    }
+    found
+}
+
+/// The nodes that have these links, as in "nodes 1, 2".
+fn nodes(links: &[(u64, &LinkView)]) -> String {
+    let mut ids: Vec<u64> = links.iter().map(|(node, _)| *node).collect();
+    ids.sort_unstable();
+    let ids: Vec<String> = ids.iter().map(u64::to_string).collect();
+    format!("node{} {}", if ids.len() == 1 { "" } else { "s" }, ids.join(", "))
+}

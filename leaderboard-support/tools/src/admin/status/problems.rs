@@ -1,0 +1,353 @@
+//! Problems of a cluster, as far as its nodes reveal them: a sentence for each, with advice.
+
+use std::time::Duration;
+
+use leaderboard_app_http::duration::in_words;
+
+use super::network;
+use crate::admin::members::add_command;
+use crate::admin::survey::reference;
+use crate::client::view::{ClusterView, printable};
+
+/// Clocks that differ by more than this are reported.
+const APART_MAX_SECONDS: u64 = 1;
+
+/// How far the time of the boards may be ahead of the clocks without a warning.
+const AHEAD_MAX_SECONDS: u64 = 10;
+
+/// A disk is nearly full with less free space than this, and than a tenth of its size.
+const ROOM_BYTES: u64 = 1 << 30;
+
+/// A problem of the cluster, or a note.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Finding {
+    pub(super) text: String,
+    pub(super) kind: Kind,
+}
+
+/// The effect of a finding on the exit code, and on `--wait`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Kind {
+    /// No problem, but worth knowing.
+    Note,
+    /// A problem that may pass: an election, or news that has not arrived yet.
+    Temporary,
+    /// A problem that needs the operator.
+    Lasting,
+    /// A problem that a rolling restart may cure, so for `--wait` it is only a note.
+    AllowsRestart,
+}
+
+impl Kind {
+    pub(super) const fn of(self, text: String) -> Finding {
+        Finding { text, kind: self }
+    }
+}
+
+/// All findings. `before` has the views of the same nodes from a moment ago.
+pub(super) fn problems(views: &[&ClusterView], before: &[&ClusterView]) -> Vec<Finding> {
+    // A node that waits to be added, or whose log is missing, has no leader and no links and stands
+    // still, which needs no further words. With another cluster name it could not be added.
+    let name = reference(views.iter().copied()).map(|view| &view.cluster);
+    let (mut found, mut absent, mut active) = (Vec::new(), Vec::new(), Vec::new());
+    for &view in views {
+        if view.joining.is_some() && Some(&view.cluster) == name {
+            found.push(Kind::Temporary.of(joining(view)));
+            absent.push(view.node);
+        } else if let Some(text) = missing_log(view) {
+            found.push(Kind::Lasting.of(text));
+            absent.push(view.node);
+        } else {
+            active.push(view);
+        }
+    }
+    let Some(reference) = reference(active.iter().copied()) else { return found };
+    if let Some(finding) = clusters(&active) {
+        found.push(finding);
+    } else {
+        found.extend(diverged(&active).map(|text| Kind::Lasting.of(text)));
+        let faults = replication(&active, reference, before, &absent);
+        found.extend(faults.into_iter().map(|text| Kind::Temporary.of(text)));
+    }
+    for view in &active {
+        found.extend(disk(view).map(|text| Kind::Lasting.of(text)));
+        found.extend(damage(view));
+        found.extend(memory(view).map(|text| Kind::AllowsRestart.of(text)));
+    }
+    found.extend(versions(&active).map(|text| Kind::Note.of(text)));
+    found.extend(clocks(reference).into_iter().map(|text| Kind::Lasting.of(text)));
+    if reference.boards_ahead_seconds > AHEAD_MAX_SECONDS {
+        found.push(Kind::Lasting.of(format!(
+            "the time of the boards is {} ahead because a clock was, and their days, weeks and \
+             months don't advance: correct the clocks of all nodes, then run `leaderboard boards reset-time`",
+            in_words(Duration::from_secs(reference.boards_ahead_seconds))
+        )));
+    }
+    found
+}
+
+/// The commands that add a node which waits for that.
+fn joining(view: &ClusterView) -> String {
+    let (node, add) = (view.node, add_command(view.node, view.member(view.node)));
+    if view.joining.as_deref() == Some("replacement") {
+        return format!(
+            "node {node} is empty, and member {node} has another data directory. Put that directory \
+             back, or replace the member: run `leaderboard members remove {node}`, then {add}"
+        );
+    }
+    format!("node {node} is empty and waits to be added: run {add}")
+}
+
+/// The faults that keep entries from being committed and applied on all members but the `absent` ones.
+fn replication(
+    views: &[&ClusterView],
+    reference: &ClusterView,
+    before: &[&ClusterView],
+    absent: &[u64],
+) -> Vec<String> {
+    let (mut found, mut cut_off) = (Vec::new(), Vec::new());
+    for member in reference.members.iter().filter(|member| !absent.contains(&member.id)) {
+        let faults = network::faults(member, views, reference);
+        cut_off.extend((!faults.is_empty()).then_some(member.id));
+        found.extend(faults);
+    }
+    let is_led = views.iter().any(|view| view.leader.is_some());
+    if !is_led {
+        let text = "there is no leader: an election is in progress, or no majority is running and \
+                    connected";
+        found.push(text.to_owned());
+    }
+    // Only members are asked, so a stall of such a leader would go unnoticed.
+    let is_unasked =
+        |id: &u64| reference.member(*id).is_none() && views.iter().all(|view| view.node != *id);
+    found.extend(reference.leader.filter(is_unasked).map(|id| {
+        format!("node {id} leads, but is no member: a change of the members is not complete")
+    }));
+    for view in views {
+        found.extend(beyond_leader(view, reference, before));
+        if let Some(text) = stall(view, before) {
+            found.push(text);
+        } else if !cut_off.contains(&view.node) {
+            // Only if the cause is unknown are its effects worth telling.
+            let leaderless = (is_led && view.leader.is_none()).then(|| {
+                format!("node {} has no leader, although others have one: see its log", view.node)
+            });
+            let effect = members(view, reference).or(leaderless);
+            found.extend(effect.or_else(|| stands_still(view, reference, before)));
+        }
+    }
+    found
+}
+
+/// A node that makes no progress, by its own verdict.
+fn stall(view: &ClusterView, before: &[&ClusterView]) -> Option<String> {
+    let (node, commit) = (view.node, view.commit_index);
+    // A node that tells no version has no verdict either.
+    let was = before.iter().find(|it| it.node == node).copied().unwrap_or(view);
+    let seems_stalled = view.build.is_none() && view.leads() && commit < was.last_index;
+    let cause = match view.stall.as_deref() {
+        Some("apply") => {
+            return Some(format!(
+                "the state machine of node {node} hangs: it does not apply the committed entries. \
+                 See its log, and restart it unless all nodes are that slow"
+            ));
+        }
+        Some("replication") => "its entries reach no majority. Check the network and its MTU",
+        None if !seems_stalled || commit > was.commit_index => return None,
+        _ => "no majority stores its entries. Check the other nodes' disks, and the network",
+    };
+    Some(format!("the commit index stands still at {commit}: node {node} leads, but {cause}"))
+}
+
+fn damage(view: &ClusterView) -> Option<Finding> {
+    let (node, log) = (view.node, view.log.as_ref()?);
+    if log.limping {
+        return Some(Kind::Temporary.of(format!(
+            "node {node} has lost entries to damage on its disk: restart no node until the leader \
+             has sent them again"
+        )));
+    }
+    (log.damages > 0).then(|| {
+        Kind::Note.of(format!(
+            "node {node} has found damage on its disk, which it repairs by itself: check the disk, \
+             and replace it if that happens again"
+        ))
+    })
+}
+
+fn memory(view: &ClusterView) -> Option<String> {
+    view.memory?.full.then(|| {
+        format!(
+            "the memory of node {} is full, so new players and boards are refused: delete some, or \
+             raise --memory-max",
+            view.node
+        )
+    })
+}
+
+/// Nodes that run different programs, as during an upgrade.
+fn versions(views: &[&ClusterView]) -> Option<String> {
+    let first = views.first()?;
+    let other = views.iter().find(|view| view.build != first.build)?;
+    let [one, other] = [first, other].map(|view| match &view.build {
+        Some(build) => printable(&format!("node {} runs {build}", view.node)),
+        None => format!("node {} runs an older program", view.node),
+    });
+    Some(format!("the versions are mixed: {one}, and {other}. Finish the upgrade"))
+}
+
+/// Nodes that belong to different clusters.
+fn clusters(views: &[&ClusterView]) -> Option<Finding> {
+    let first = views.first()?;
+    if let Some(other) = views.iter().find(|view| view.cluster != first.cluster) {
+        let text = format!(
+            "node {} belongs to the cluster {:?}, and node {} to {:?}: choose the nodes of one \
+             cluster with --endpoints",
+            first.node, first.cluster, other.node, other.cluster
+        );
+        return Some(Kind::Lasting.of(text));
+    }
+    let pair = |is_odd: fn(&ClusterView, &ClusterView) -> bool| {
+        views.iter().enumerate().find_map(|(at, one)| {
+            views[at + 1..].iter().find(|other| is_odd(one, other)).map(|it| (one.node, it.node))
+        })
+    };
+    let (by_id, by_role) =
+        (pair(ClusterView::has_other_id_than), pair(|one, other| one.leads() && other.leads()));
+    let (one, other) = by_id.or(by_role)?;
+    let sign = if by_id.is_some() { "have different cluster ids" } else { "both lead" };
+    let text = format!(
+        "nodes {one} and {other} {sign}: these are two clusters, and each accepts scores that the \
+         other lacks. Keep the one whose scores count (save the other's with `leaderboard backup \
+         save`), stop the nodes of the other one, and start them with --join and an empty \
+         directory, to be added with `leaderboard members add`"
+    );
+    // A former leader may not have heard of its successor yet.
+    Some(if by_id.is_none() { Kind::Temporary } else { Kind::Lasting }.of(text))
+}
+
+/// A node whose members differ from those of the reference.
+fn members(view: &ClusterView, reference: &ClusterView) -> Option<String> {
+    let list = |view: &ClusterView| -> Vec<(u64, String)> {
+        view.members.iter().map(|member| (member.id, member.kind.clone())).collect()
+    };
+    let node = view.node;
+    if reference.member(node).is_none() {
+        return Some(format!(
+            "node {node} is not a member, according to node {}: stop it if it was removed, or \
+             add it with `leaderboard members add`",
+            reference.node
+        ));
+    }
+    (list(view) != list(reference)).then(|| {
+        format!(
+            "node {node} knows other members than node {}: it missed the last change. Check in \
+             its log whether it can reach the others",
+            reference.node
+        )
+    })
+}
+
+/// States that differ although they should be equal.
+fn diverged(views: &[&ClusterView]) -> Option<String> {
+    let is_other = |view: &&ClusterView| {
+        view.diverged.is_some()
+            || views.iter().any(|other| {
+                other.node < view.node
+                    && other.applied_index == view.applied_index
+                    && other.digest != view.digest
+            })
+    };
+    views.iter().copied().find(is_other).map(|view| {
+        format!(
+            "the state of node {} differs from the leader's: find the node whose DIGEST differs \
+             from the others' at the same APPLIED, remove it (`leaderboard members remove`), and add it again with an empty directory",
+            view.node
+        )
+    })
+}
+
+/// Reports a node that applies nothing, although it lacks entries that were committed a moment ago.
+fn stands_still(
+    view: &ClusterView,
+    reference: &ClusterView,
+    before: &[&ClusterView],
+) -> Option<String> {
+    let of = |node| before.iter().find(|view| view.node == node);
+    let goal = of(reference.node).map_or(reference.commit_index, |view| view.commit_index);
+    let was = of(view.node).map_or(view.applied_index, |view| view.applied_index);
+    let (node, applied) = (view.node, view.applied_index);
+    (applied < goal && applied <= was).then(|| {
+        format!(
+            "node {node} does not catch up: it has applied {applied} of {goal} entries. See its log; if it fetches a \
+             snapshot or starts with many scores, wait"
+        )
+    })
+}
+
+fn missing_log(view: &ClusterView) -> Option<String> {
+    Some(format!(
+        "the log of node {} is missing: {} or its directory was deleted, moved or replaced, and the \
+         node acknowledges nothing. Run `leaderboard backup save FILE` before you stop any node",
+        view.node,
+        view.missing_log()?.file
+    ))
+}
+
+/// Reports a node that has applied entries which its leader lacks, although a leader has all that
+/// were committed up to its term (§5.4). Nodes answer at different moments, so only an earlier
+/// answer of the node proves it.
+fn beyond_leader(
+    view: &ClusterView,
+    leader: &ClusterView,
+    before: &[&ClusterView],
+) -> Option<String> {
+    let view = before.iter().copied().find(|earlier| earlier.node == view.node).unwrap_or(view);
+    let (node, applied, last) = (view.node, view.applied_index, leader.last_index);
+    (leader.leads() && view.term <= leader.term && applied > last).then(|| {
+        format!(
+            "node {node} has applied {applied} entries, but the log of its leader, node {}, has only \
+             {last}: their data have different origins, such as two backups. Stop node {node} before \
+             it becomes leader, and keep its directory if its scores count",
+            leader.node
+        )
+    })
+}
+
+fn disk(view: &ClusterView) -> Option<String> {
+    let node = view.node;
+    if view.log.as_ref().is_some_and(|log| log.space == "low") {
+        return Some(format!(
+            "the disk of node {node} is full: free some space, and writes continue"
+        ));
+    }
+    let room = view.disk.filter(|disk| disk.free_bytes < ROOM_BYTES.min(disk.total_bytes / 10))?;
+    let free = room.free_bytes >> 20;
+    Some(format!("the disk of node {node} is nearly full: {free} MiB are left. Free some space"))
+}
+
+/// Clocks that differ from those of most nodes, as the reference sees them.
+fn clocks(reference: &ClusterView) -> Vec<String> {
+    let known = |link: &crate::client::view::LinkView| Some((link.id, link.clock_ahead_seconds?));
+    let mut clocks: Vec<(u64, i64)> = reference.links.iter().filter_map(known).collect();
+    clocks.retain(|(id, _)| reference.member(*id).is_some());
+    clocks.push((reference.node, 0));
+    clocks.sort_unstable_by_key(|(_, ahead)| *ahead);
+    let (other, median) = clocks[(clocks.len() - 1) / 2];
+    let is_apart = |(_, ahead): &&(u64, i64)| ahead.abs_diff(median) > APART_MAX_SECONDS;
+    let told = clocks.iter().filter(is_apart).map(|(node, ahead)| {
+        let span = in_words(Duration::from_secs(ahead.abs_diff(median)));
+        if clocks.len() == 2 {
+            return format!(
+                "the clocks of nodes {node} and {other} are {span} apart: correct the wrong one \
+                 with NTP"
+            );
+        }
+        let side = if *ahead > median { "ahead of" } else { "behind" };
+        format!("the clock of node {node} is {span} {side} that of most nodes: correct it with NTP")
+    });
+    told.collect()
+}
+
+#[cfg(test)]
+mod tests;

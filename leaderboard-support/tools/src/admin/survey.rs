@@ -1,0 +1,81 @@
+//! The views of all members, also if the user has named only some nodes, or a balancer.
+
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use http::Method;
+
+use crate::client::Client;
+use crate::client::view::{ClusterView, MemberView};
+
+/// The time limit for a member that the user has not named: a firewall may be in the way.
+const MEMBER_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The most reliable view: that of the newest leader, or else any.
+pub(crate) fn reference<'a>(
+    views: impl IntoIterator<Item = &'a ClusterView>,
+) -> Option<&'a ClusterView> {
+    views.into_iter().max_by_key(|view| (view.leads(), view.term))
+}
+
+/// The members that have no view among these.
+pub(crate) fn unseen(views: &[ClusterView]) -> Vec<&MemberView> {
+    let members = reference(views).into_iter().flat_map(|view| &view.members);
+    members.filter(|member| views.iter().all(|view| view.node != member.id)).collect()
+}
+
+/// These views, one for each node, and those of the other members that can be had: from a balancer
+/// among the endpoints that `answered`, or else from the member, unless its address is `silent`.
+pub(crate) async fn complete(
+    client: &Client,
+    given: impl IntoIterator<Item = ClusterView>,
+    answered: &[&str],
+    silent: &[&str],
+) -> Vec<ClusterView> {
+    let mut views: Vec<ClusterView> = Vec::new();
+    for view in given {
+        if views.iter().all(|it| (it.node, &it.incarnation) != (view.node, &view.incarnation)) {
+            views.push(view);
+        }
+    }
+    if !unseen(&views).is_empty() {
+        let overviews = join_all(answered.iter().map(|at| overview(client, at))).await;
+        add_members(&mut views, overviews.into_iter().flatten());
+    }
+    // A user who has chosen TLS must not have the API key sent in plain text.
+    let is_tls = |address: &&str| address.starts_with("https://");
+    let addresses = unseen(&views).into_iter().filter_map(|member| member.http.as_deref());
+    let addresses = addresses
+        .filter(|address| !silent.contains(address))
+        .filter(|address| is_tls(address) || !answered.iter().all(is_tls));
+    let limit = client.timeout.min(MEMBER_TIMEOUT);
+    let answers = join_all(addresses.map(|address| client.describe(address, limit))).await;
+    add_members(&mut views, answers.into_iter().flatten().map(|(view, _)| view));
+    views
+}
+
+/// The views that a balancer has of its nodes; none if a node answers at this address.
+async fn overview(client: &Client, at: &str) -> Vec<ClusterView> {
+    let said = client.ask_at(at, &Method::GET, "/lb/cluster", None, None, client.timeout).await;
+    let said = said.unwrap_or_default();
+    let nodes = said["nodes"].as_array().into_iter().flatten();
+    nodes.filter_map(|node| serde_json::from_value(node["cluster"].clone()).ok()).collect()
+}
+
+/// Whether a balancer answers at this address that has not confirmed its cluster.
+pub(crate) async fn refuses_writes(client: &Client, at: &str) -> bool {
+    let said = client.ask_at(at, &Method::GET, "/lb/cluster", None, None, client.timeout).await;
+    let balancer = &said.unwrap_or_default()["balancer"];
+    balancer["cluster_id"].is_string() && balancer["cluster_confirmed"] == false
+}
+
+/// Adds the views of unseen members. Seen from here, an address may belong to another cluster.
+fn add_members(views: &mut Vec<ClusterView>, found: impl Iterator<Item = ClusterView>) {
+    for view in found {
+        let is_ours = reference(&*views)
+            .is_some_and(|it| it.cluster == view.cluster && !it.has_other_id_than(&view));
+        if is_ours && unseen(views).iter().any(|member| member.id == view.node) {
+            views.push(view);
+        }
+    }
+}

@@ -1,0 +1,248 @@
+//! The HTTP client of the commands: requests to one address.
+
+use std::error::Error as _;
+use std::io;
+use std::str::FromStr;
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::header::{AUTHORIZATION, CONTENT_TYPE};
+use http::request::Builder;
+use http::uri::PathAndQuery;
+use http::{HeaderValue, Method, Request, Response, StatusCode, Uri};
+use http_body_util::{BodyExt as _, Full, Limited};
+use hyper::body::Incoming;
+use hyper_util::client::legacy;
+use leaderboard_app_http::address::{NodeAddress, NodeAddressError};
+use leaderboard_app_http::connector::Connector;
+use leaderboard_app_http::pool::Pool;
+use leaderboard_app_http::protection::{Authorities, bearer};
+use request_error::RequestError;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+use tokio::time::timeout;
+use view::{ClusterView, Refusal};
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// How much longer than the server this client waits, so that a timeout response arrives.
+const MARGIN: Duration = Duration::from_secs(1);
+
+/// Maximum bytes of an answer.
+const ANSWER_BYTES_MAX: usize = 4 << 20;
+
+/// An HTTP client, with the addresses that it tries in turn.
+#[derive(Clone, Debug)]
+pub(crate) struct Client {
+    http: Pool,
+    connector: Connector,
+    pub(crate) endpoints: Vec<NodeAddress>,
+    pub(crate) timeout: Duration,
+    /// The user has given no addresses, so these are the defaults.
+    pub(crate) guessing: bool,
+    key: Option<ApiKey>,
+}
+
+/// An API key as a header value. It is never printed.
+#[derive(Clone, Debug)]
+pub(crate) struct ApiKey(HeaderValue);
+
+impl FromStr for ApiKey {
+    type Err = &'static str;
+
+    fn from_str(key: &str) -> Result<Self, &'static str> {
+        bearer(key).map(Self)
+    }
+}
+
+impl Client {
+    pub(crate) fn new(
+        endpoints: Vec<NodeAddress>,
+        timeout: Duration,
+        guessing: bool,
+        key: Option<ApiKey>,
+        authorities: Option<Authorities>,
+    ) -> Self {
+        let connector = Connector::new(CONNECT_TIMEOUT, authorities);
+        // A new connection for each request, because an idle one might be closed in the meantime.
+        let http = connections(&connector, 0);
+        Self { http, connector, endpoints, timeout, guessing, key }
+    }
+
+    /// The same client, but it keeps up to `count` connections to each address.
+    pub(crate) fn keeping(&self, count: usize) -> Self {
+        Self { http: connections(&self.connector, count), ..self.clone() }
+    }
+
+    /// Sends one request to one address. With an idempotency key, it can be sent again, and takes
+    /// effect once.
+    pub(crate) async fn ask_at(
+        &self,
+        endpoint: &str,
+        method: &Method,
+        path: &str,
+        body: Option<&Value>,
+        key: Option<&str>,
+        limit: Duration,
+    ) -> Result<Value, RequestError> {
+        let body = body.map(|body| body.to_string().into());
+        let said = self.ask_with(endpoint, method, path, body, key, limit).await?;
+        parsed(&said)
+    }
+
+    /// The same, with JSON as text in both directions, because parsing a long one takes time.
+    pub(crate) async fn ask_with(
+        &self,
+        endpoint: &str,
+        method: &Method,
+        path: &str,
+        body: Option<Bytes>,
+        key: Option<&str>,
+        limit: Duration,
+    ) -> Result<Bytes, RequestError> {
+        let mut request =
+            Request::builder().method(method).header("request-timeout", millis(limit));
+        if let Some(key) = key {
+            request = request.header("idempotency-key", key);
+        }
+        if body.is_some() {
+            request = request.header(CONTENT_TYPE, "application/json");
+        }
+        let body = body.unwrap_or_default();
+        within(limit, async { read(self.send(endpoint, path, request, body).await?).await }).await
+    }
+
+    /// Sends a request whose answer may be long or endless.
+    pub(crate) async fn open(
+        &self,
+        endpoint: &str,
+        path: &str,
+        last_event_id: Option<&str>,
+        limit: Duration,
+    ) -> Result<Incoming, RequestError> {
+        let mut request = Request::builder().header("request-timeout", millis(limit));
+        if let Some(id) = last_event_id {
+            request = request.header("last-event-id", id);
+        }
+        let opening = async {
+            let answer = self.send(endpoint, path, request, Bytes::new()).await?;
+            if answer.status() == StatusCode::OK {
+                return Ok(answer.into_body());
+            }
+            let said: Value = parsed(&read(answer).await?)?;
+            Err(RequestError::Broken(format!("it sent something else: {said}")))
+        };
+        within(limit, opening).await
+    }
+
+    async fn send(
+        &self,
+        endpoint: &str,
+        path: &str,
+        mut request: Builder,
+        body: Bytes,
+    ) -> Result<Response<Incoming>, RequestError> {
+        if let Some(ApiKey(key)) = &self.key {
+            request = request.header(AUTHORIZATION, key);
+        }
+        let request = request.uri(uri(endpoint, path)?).body(Full::new(body));
+        let request = request.map_err(|error| RequestError::NotSent(error.to_string()))?;
+        self.http.request(request).await.map_err(|error| {
+            let why = reason(&error);
+            if error.is_connect() { RequestError::NotSent(why) } else { RequestError::Broken(why) }
+        })
+    }
+
+    /// The view of the cluster from this address.
+    pub(crate) async fn describe(
+        &self,
+        endpoint: &str,
+        limit: Duration,
+    ) -> Result<(ClusterView, Value), String> {
+        let asked = self.ask_at(endpoint, &Method::GET, "/v1/cluster", None, None, limit).await;
+        let said = asked.map_err(RequestError::why)?;
+        let view = serde_json::from_value(said.clone());
+        view.map(|view| (view, said)).map_err(|_| "it is not a leaderboard node".to_owned())
+    }
+}
+
+/// The value of the header `Request-Timeout`.
+fn millis(limit: Duration) -> String {
+    format!("{}ms", limit.as_millis().max(1))
+}
+
+async fn within<T>(
+    limit: Duration,
+    asking: impl Future<Output = Result<T, RequestError>>,
+) -> Result<T, RequestError> {
+    let no_answer = |_| RequestError::Broken(format!("no answer within {limit:?}"));
+    timeout(limit + MARGIN, asking).await.map_err(no_answer)?
+}
+
+/// Reads an answer to its end: JSON, or a refusal.
+async fn read(answer: Response<Incoming>) -> Result<Bytes, RequestError> {
+    let (head, body) = answer.into_parts();
+    let body = Limited::new(body, ANSWER_BYTES_MAX).collect().await;
+    let body = body.map_err(|error| RequestError::Broken(error.to_string()))?.to_bytes();
+    if head.status.is_success() {
+        return Ok(body);
+    }
+    // The status tells enough if a proxy sends an error page.
+    Err(RequestError::Refused(Refusal::of(head.status, &parsed(&body).unwrap_or_default())))
+}
+
+/// Parses an answer. The error does not quote it, because a terminal could obey its characters.
+pub(crate) fn parsed<T: DeserializeOwned>(body: &[u8]) -> Result<T, RequestError> {
+    serde_json::from_slice(body).map_err(|error| {
+        RequestError::Broken(format!(
+            "it is not a leaderboard node: its answer is not JSON ({error})"
+        ))
+    })
+}
+
+/// The next piece of a body, or `None` at its end. The connection counts as lost after this time
+/// without data.
+pub(crate) async fn next_frame(
+    body: &mut Incoming,
+    silence_max: Duration,
+) -> Result<Option<Bytes>, RequestError> {
+    match timeout(silence_max, body.frame()).await {
+        Err(_) => Err(RequestError::Broken("it is silent".to_owned())),
+        Ok(Some(Err(error))) => Err(RequestError::Broken(error.to_string())),
+        Ok(Some(Ok(frame))) => Ok(Some(frame.into_data().unwrap_or_default())),
+        Ok(None) => Ok(None),
+    }
+}
+
+fn connections(connector: &Connector, kept: usize) -> Pool {
+    Pool::new(connector.clone(), |pool| pool.pool_max_idle_per_host(kept))
+}
+
+/// The URI of a path at an address that the user or a node has given.
+fn uri(endpoint: &str, path: &str) -> Result<Uri, RequestError> {
+    let endpoint: NodeAddress = endpoint
+        .parse()
+        .map_err(|error: NodeAddressError| RequestError::NotSent(error.to_string()))?;
+    let target: Result<PathAndQuery, _> = path.parse();
+    let target = target.map_err(|error| RequestError::NotSent(error.to_string()))?;
+    Ok(endpoint.uri(target))
+}
+
+/// The innermost cause of an error.
+fn reason(error: &legacy::Error) -> String {
+    let mut innermost = error.to_string();
+    let mut source = error.source();
+    while let Some(error) = source {
+        innermost = match error.downcast_ref::<io::Error>().map(io::Error::kind) {
+            Some(io::ErrorKind::ConnectionRefused) => "connection refused".to_owned(),
+            _ => error.to_string(),
+        };
+        source = error.source();
+    }
+    innermost
+}
+pub(crate) mod addresses;
+pub(crate) mod args;
+pub(crate) mod download;
+pub(crate) mod request_error;
+pub(crate) mod view;

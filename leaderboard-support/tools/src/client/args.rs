@@ -1,0 +1,107 @@
+//! The options that all client commands share, and the parsers of their values.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::Args;
+use leaderboard_app_http::address::NodeAddress;
+use leaderboard_app_http::duration::parse_duration;
+use leaderboard_app_http::protection::{Authorities, HOW_TO_NAME_ONE};
+
+use super::{ApiKey, Client};
+use crate::exit::{BAD_USAGE, FAILED, Failure};
+
+/// Addresses of `leaderboard cluster`: its balancer, then its nodes.
+const DEFAULT_ENDPOINTS: [&str; 4] =
+    ["127.0.0.1:8080", "127.0.0.1:8081", "127.0.0.1:8082", "127.0.0.1:8083"];
+
+/// Options for reaching the cluster: addresses, API key, timeout.
+#[derive(Clone, Debug, Args)]
+pub(crate) struct EndpointArgs {
+    /// HTTP addresses of nodes or a balancer, separated by commas; https://HOST:PORT for TLS. If one
+    /// doesn't answer, the next is tried [default: 127.0.0.1:8080, then 8081 to 8083]
+    #[arg(
+        long,
+        global = true,
+        env = "LEADERBOARD_ENDPOINTS",
+        value_name = "HOST:PORT,…",
+        value_delimiter = ','
+    )]
+    endpoints: Vec<NodeAddress>,
+    /// Certificate authorities to trust at https:// addresses, in PEM, such as ca.pem from `leaderboard
+    /// certs`
+    #[arg(long, global = true, env = "LEADERBOARD_CA", value_name = "FILE")]
+    ca: Option<PathBuf>,
+    /// Time limit for one request (ms, s, m), at most 60s
+    #[arg(
+        long,
+        global = true,
+        env = "LEADERBOARD_TIMEOUT",
+        value_name = "DURATION",
+        default_value = "8s",
+        value_parser = timeout
+    )]
+    timeout: Duration,
+    /// API key, if the cluster requires one. Its scope must be read, submit (to add scores) or admin (to
+    /// change anything else). Prefer the variable: other users of this machine can see a process's
+    /// arguments
+    #[arg(
+        long,
+        global = true,
+        env = "LEADERBOARD_API_KEY",
+        hide_env_values = true,
+        value_name = "KEY"
+    )]
+    api_key: Option<ApiKey>,
+}
+
+impl EndpointArgs {
+    pub(crate) fn were_given(&self) -> bool {
+        !self.endpoints.is_empty()
+    }
+
+    pub(crate) fn client(&self) -> Result<Client, Failure> {
+        let endpoints = if self.were_given() {
+            self.endpoints.clone()
+        } else {
+            let parse = |text: &&str| text.parse().expect("an address");
+            DEFAULT_ENDPOINTS.iter().map(parse).collect()
+        };
+        let authorities =
+            self.ca.as_deref().map(Authorities::open).transpose().map_err(|error| Failure {
+                exit_code: FAILED,
+                message: format!("--ca: {error}"),
+            })?;
+        let speaks_tls = endpoints.iter().find(|endpoint| endpoint.speaks_tls());
+        if let (Some(endpoint), None) = (speaks_tls, &authorities) {
+            let message = format!("{endpoint} needs --ca FILE: {HOW_TO_NAME_ONE}");
+            return Err(Failure { exit_code: BAD_USAGE, message });
+        }
+        let (timeout, guessing, key) = (self.timeout, !self.were_given(), self.api_key.clone());
+        Ok(Client::new(endpoints, timeout, guessing, key, authorities))
+    }
+}
+
+/// Parses the address of a node, without a scheme.
+pub(crate) fn host_port(text: &str) -> Result<NodeAddress, String> {
+    let address = text.parse().ok().filter(|_| !text.contains("://"));
+    address.ok_or_else(|| "an address is HOST:PORT, as in 127.0.0.1:8081".to_owned())
+}
+
+pub(crate) fn node_id(text: &str) -> Result<u64, String> {
+    // JSON numbers are exact up to here.
+    let id = text.parse().ok().filter(|id| (1..1 << 53).contains(id));
+    id.ok_or_else(|| "a node's id is a whole number from 1".to_owned())
+}
+
+pub(crate) fn duration(text: &str) -> Result<Duration, String> {
+    parse_duration(text)
+        .ok_or_else(|| "expected a whole number of ms, s or m, as in 30s".to_owned())
+}
+
+fn timeout(text: &str) -> Result<Duration, String> {
+    let range = Duration::from_millis(1)..=Duration::from_secs(60);
+    parse_duration(text)
+        .filter(|timeout| range.contains(timeout))
+        .ok_or_else(|| "expected a whole number of ms, s or m, up to 60s".to_owned())
+}

@@ -1,0 +1,148 @@
+//! Long answers of nodes, to a file or to standard output.
+
+use std::fs::{self, File};
+use std::io::{self, BufWriter, Write as _};
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use http_body::Body as _;
+
+use super::addresses::Policy;
+use super::request_error::RequestError;
+use super::{Client, next_frame};
+use crate::exit::{FAILED, Failure};
+use crate::output::{console, progress, say};
+
+/// The connection counts as lost after this time without data.
+const SILENCE_MAX: Duration = Duration::from_secs(30);
+
+/// The mode of a backup, which only administrators may take.
+pub(crate) const PRIVATE: u32 = 0o600;
+
+/// The mode of a file whose readers the umask decides.
+pub(crate) const ORDINARY: u32 = 0o666;
+
+/// Creates a file in place of any other, which would keep its mode and its readers.
+pub(crate) fn create(file: &Path, mode: u32) -> io::Result<File> {
+    let _ = fs::remove_file(file); // If it stays, the next line fails.
+    File::options().write(true).create_new(true).mode(mode).open(file)
+}
+
+/// A new file, which gets its name when it is complete.
+pub(crate) struct NewFile<'a> {
+    file: &'a Path,
+    pub(crate) incomplete: PathBuf,
+}
+
+impl<'a> NewFile<'a> {
+    pub(crate) fn called(file: &'a Path) -> Result<Self, Failure> {
+        if file.exists() {
+            let why = "it already exists: choose another name, or remove it";
+            return Err(failure(file, &io::Error::new(io::ErrorKind::AlreadyExists, why)));
+        }
+        let mut name = file.file_name().unwrap_or_default().to_owned();
+        name.push(".incomplete");
+        Ok(Self { file, incomplete: file.with_file_name(name) })
+    }
+
+    /// Gives the file its name if it was `written`, and `check` has read it and described it.
+    pub(crate) fn finish(
+        self,
+        written: Result<(), Failure>,
+        check: impl FnOnce(&Path) -> Result<String, Failure>,
+    ) -> Result<(), Failure> {
+        let Self { file, incomplete } = self;
+        let failed = |error: io::Error| failure(file, &error);
+        let written = written.and_then(|()| check(&incomplete));
+        let about = written.inspect_err(|_| drop(fs::remove_file(&incomplete)))?;
+        fs::rename(&incomplete, file).map_err(failed)?;
+        let parent = file.parent().filter(|parent| !parent.as_os_str().is_empty());
+        let parent = File::open(parent.unwrap_or(Path::new(".")));
+        parent.and_then(|dir| dir.sync_all()).map_err(failed)?;
+        say(&format!("{}: {about}", file.display()));
+        Ok(())
+    }
+}
+
+/// Downloads a new file, which gets its name when `check` has read it and described it.
+pub(crate) async fn download(
+    client: &Client,
+    path: &str,
+    file: &Path,
+    mode: u32,
+    check: impl FnOnce(&Path) -> Result<String, Failure>,
+) -> Result<(), RequestError> {
+    let new = NewFile::called(file).map_err(RequestError::Failed)?;
+    let fetched = client.in_turn(Policy::UntilAnswered, |endpoint, limit| {
+        fetch(client, endpoint, path, &new.incomplete, mode, limit)
+    });
+    fetched.await.inspect_err(|_| drop(fs::remove_file(&new.incomplete)))?;
+    new.finish(Ok(()), check).map_err(RequestError::Failed)
+}
+
+/// Fetches a file from one address.
+async fn fetch(
+    client: &Client,
+    endpoint: &str,
+    path: &str,
+    to: &Path,
+    mode: u32,
+    limit: Duration,
+) -> Result<(), RequestError> {
+    let mut body = client.open(endpoint, path, None, limit).await?;
+    let failed = |error: io::Error| RequestError::Failed(failure(to, &error));
+    let mut file = BufWriter::new(create(to, mode).map_err(failed)?);
+    let bar = progress::of_bytes("saving", body.size_hint().exact());
+    while let Some(frame) = next_frame(&mut body, SILENCE_MAX).await? {
+        file.write_all(&frame).map_err(failed)?;
+        bar.inc(frame.len() as u64);
+    }
+    let file = file.into_inner().map_err(|error| failed(error.into_error()))?;
+    file.sync_all().map_err(failed)
+}
+
+/// Writes a file to standard output. A reader that ends early, such as `head`, is a failure unless
+/// `in_part` says that a part of the file is of use.
+pub(crate) async fn pour(client: &Client, path: &str, in_part: bool) -> Result<(), RequestError> {
+    let poured = client.in_turn(Policy::UntilAnswered, |endpoint, limit| {
+        pour_from(client, endpoint, path, in_part, limit)
+    });
+    poured.await
+}
+
+/// The same from one address. Once the output has begun, no other node can go on with it.
+async fn pour_from(
+    client: &Client,
+    endpoint: &str,
+    path: &str,
+    in_part: bool,
+    limit: Duration,
+) -> Result<(), RequestError> {
+    let mut body = client.open(endpoint, path, None, limit).await?;
+    let failed = |why: String| RequestError::Failed(Failure { exit_code: FAILED, message: why });
+    let mut has_begun = false;
+    loop {
+        let frame = match next_frame(&mut body, SILENCE_MAX).await {
+            Err(request_error) if has_begun => {
+                return Err(failed(format!("the output is incomplete: {}", request_error.why())));
+            }
+            frame => frame?,
+        };
+        let Some(frame) = frame else { break };
+        has_begun = true;
+        match console::write(io::stdout(), &frame) {
+            Err(error) if in_part && error.kind() == io::ErrorKind::BrokenPipe => {
+                std::process::exit(0)
+            }
+            written => {
+                written.map_err(|error| failed(format!("cannot write the output: {error}")))?;
+            }
+        }
+    }
+    io::stdout().flush().map_err(|error| failed(format!("cannot write the output: {error}")))
+}
+
+pub(crate) fn failure(file: &Path, error: &io::Error) -> Failure {
+    Failure { exit_code: FAILED, message: format!("{}: {error}", file.display()) }
+}

@@ -1,0 +1,142 @@
+//! Why a request was not carried out, with advice for the user.
+
+use super::view::Refusal;
+use crate::exit::{FAILED, Failure};
+
+/// Why a request was not carried out.
+#[derive(Debug)]
+pub(crate) enum RequestError {
+    /// It was not sent, or may be sent again. After several addresses, each has a line.
+    NotSent(String),
+    /// It was sent, and there is no answer.
+    Broken(String),
+    /// A node has refused it.
+    Refused(Refusal),
+    /// The command itself failed, so that another node cannot help.
+    Failed(Failure),
+}
+
+impl RequestError {
+    /// Whether the request may have been carried out.
+    pub(crate) fn is_unknown(&self) -> bool {
+        match self {
+            Self::Broken(_) => true,
+            Self::Refused(refusal) => refusal.unknown,
+            Self::NotSent(_) | Self::Failed(_) => false,
+        }
+    }
+
+    /// The reason at one address, in a line.
+    pub(crate) fn why(self) -> String {
+        match self {
+            Self::NotSent(why) | Self::Broken(why) => why,
+            Self::Refused(refusal) if refusal.code == "key_required" => advice(&refusal).to_owned(),
+            Self::Refused(refusal) => refusal.detail,
+            Self::Failed(failure) => failure.message,
+        }
+    }
+
+    /// The message for the user, with advice. `guessing` means that the user has named no address.
+    pub(crate) fn tell(self, guessing: bool) -> Failure {
+        let message = match self {
+            Self::Failed(failure) => return failure,
+            Self::NotSent(why) if guessing => format!(
+                "no node answers\n{why}\nIs the cluster running? `leaderboard cluster` starts one on \
+                 this machine. For another cluster, use --endpoints HOST:PORT,…."
+            ),
+            Self::NotSent(why) => format!(
+                "no node answers\n{why}\nAre the nodes running? --endpoints needs the HTTP \
+                 addresses of nodes or a balancer."
+            ),
+            Self::Broken(why) => format!("{why}\n{UNKNOWN}"),
+            Self::Refused(refusal) => match advice(&refusal) {
+                "" => refusal.detail,
+                advice => format!("{}\n{advice}", refusal.detail),
+            },
+        };
+        Failure { exit_code: FAILED, message }
+    }
+}
+
+/// Advice if a request may have been carried out.
+const UNKNOWN: &str = "The outcome is unknown: check it with `leaderboard members list`, or with \
+    `leaderboard rank` for a score. You can safely repeat any command but `submit`.";
+
+/// Advice about a refusal.
+fn advice(refusal: &Refusal) -> &'static str {
+    match &*refusal.code {
+        _ if refusal.unknown => UNKNOWN,
+        "no_leader" => {
+            "A majority of the voters must run: check with `leaderboard status`. An election \
+             takes only a moment."
+        }
+        "loading" => "Wait until it has started, as with `leaderboard status --wait 5m`.",
+        "unknown_member" => {
+            "`leaderboard members list` shows the members; `leaderboard members add` adds one."
+        }
+        "unknown_board" => {
+            "`leaderboard boards list` shows all boards, and `boards set` creates one."
+        }
+        "unknown_season" => "A season is day, week, month, current, or the name of a season.",
+        "last_voter" => "Add another node first, with `leaderboard members add`.",
+        "not_a_voter" => "`leaderboard members promote` makes a learner a voter.",
+        "would_lose_quorum" => {
+            "Start the voters that do not answer, or remove one of them first; `leaderboard \
+             members list` shows which nodes are healthy."
+        }
+        "no_successor" => {
+            "`leaderboard members list` shows which nodes are healthy, and how far behind they are."
+        }
+        "change_in_progress" | "leader_changed" | "overloaded" | "too_many_requests" => {
+            "Try again in a moment."
+        }
+        "tls_required" => {
+            "Use https://HOST:PORT in --endpoints, and name the certificate authority with --ca."
+        }
+        "key_required" => "Set a valid API key in LEADERBOARD_API_KEY, or use --api-key.",
+        "scope_required" => {
+            "Create one with `leaderboard key new --scope admin`, or `--scope submit` for scores."
+        }
+        "no_node_reachable" => {
+            "The balancer runs, but reaches no node. Start the nodes, or check its --nodes."
+        }
+        "unknown_path" => "The node runs an older version.",
+        _ => "",
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use http::StatusCode;
+
+    use super::*;
+
+    #[test]
+    fn every_refusal_says_what_to_do() {
+        let refused = |code: &str, unknown| {
+            let refusal = Refusal {
+                status: StatusCode::CONFLICT,
+                code: code.to_owned(),
+                detail: "The detail.".to_owned(),
+                may_try_again: false,
+                unknown,
+            };
+            RequestError::Refused(refusal).tell(true).message
+        };
+        for (code, unknown, told) in [
+            ("no_leader", false, "`leaderboard status`"),
+            ("unknown_member", false, "`leaderboard members list`"),
+            ("last_voter", false, "Add another node first"),
+            ("would_lose_quorum", false, "Start the voters"),
+            ("deadline_passed", true, "safely repeat"),
+        ] {
+            let message = refused(code, unknown);
+            assert!(message.starts_with("The detail.\n") && message.contains(told), "{message}");
+        }
+        assert_eq!(refused("internal", false), "The detail.");
+        let nobody = RequestError::NotSent("127.0.0.1:1: connection refused".to_owned());
+        let message = nobody.tell(true).message;
+        assert!(message.contains("connection refused\nIs the cluster running?"), "{message}");
+        assert!(message.contains("`leaderboard cluster` starts one"), "{message}");
+    }
+}

@@ -1,0 +1,220 @@
+//! Answers of nodes: their view of the cluster, and their refusals.
+
+use http::StatusCode;
+use leaderboard_app_http::build_info::Build;
+use serde::Deserialize;
+use serde_json::Value;
+
+/// `GET /v1/cluster`, as far as it is shown. Other fields are ignored.
+#[derive(Clone, Debug, Deserialize)]
+pub(crate) struct ClusterView {
+    pub(crate) cluster: String,
+    pub(crate) node: u64,
+    pub(crate) role: String,
+    pub(crate) leader: Option<u64>,
+    pub(crate) term: u64,
+    pub(crate) members: Vec<MemberView>,
+    pub(crate) last_index: u64,
+    pub(crate) commit_index: u64,
+    pub(crate) applied_index: u64,
+    pub(crate) snapshot_index: u64,
+    pub(crate) digest: String,
+    /// How its state differs from the leader's, if it does.
+    #[serde(default)]
+    pub(crate) diverged: Option<Value>,
+    // Older versions do not send these fields.
+    #[serde(default)]
+    pub(crate) cluster_id: Option<String>,
+    /// The log does not name the data directories of all members yet.
+    #[serde(default)]
+    pub(crate) bootstrapping: bool,
+    /// Why the node waits to be added, if it does.
+    #[serde(default)]
+    pub(crate) joining: Option<String>,
+    /// Why the node makes no progress, if it does not.
+    #[serde(default)]
+    pub(crate) stall: Option<String>,
+    #[serde(default)]
+    pub(crate) build: Option<Build>,
+    #[serde(default)]
+    pub(crate) incarnation: String,
+    #[serde(default)]
+    pub(crate) memory: Option<MemoryView>,
+    #[serde(default)]
+    pub(crate) links: Vec<LinkView>,
+    #[serde(default)]
+    pub(crate) log: Option<LogView>,
+    #[serde(default)]
+    pub(crate) disk: Option<DiskView>,
+    #[serde(default)]
+    pub(crate) boards_ahead_seconds: u64,
+}
+
+/// The connection of a node to another one.
+#[derive(Clone, Debug, Deserialize)]
+pub(crate) struct LinkView {
+    pub(crate) id: u64,
+    pub(crate) address: String,
+    pub(crate) connected: bool,
+    #[serde(default)]
+    pub(crate) error: Option<String>,
+    #[serde(default)]
+    pub(crate) stalled: bool,
+    #[serde(default)]
+    pub(crate) clock_ahead_seconds: Option<i64>,
+}
+
+/// The log on the disk of a node.
+#[derive(Clone, Debug, Deserialize)]
+pub(crate) struct LogView {
+    pub(crate) space: String,
+    #[serde(default)]
+    pub(crate) limping: bool,
+    #[serde(default)]
+    pub(crate) damages: u64,
+    #[serde(default)]
+    pub(crate) missing: Option<MissingView>,
+}
+
+/// A log whose files were deleted, moved or replaced.
+#[derive(Clone, Debug, Deserialize)]
+pub(crate) struct MissingView {
+    pub(crate) file: String,
+    pub(crate) last_term: u64,
+    pub(crate) last_index: u64,
+}
+
+/// The file system that contains the log.
+#[derive(Clone, Copy, Debug, Deserialize)]
+pub(crate) struct DiskView {
+    pub(crate) free_bytes: u64,
+    pub(crate) total_bytes: u64,
+}
+
+/// The memory of a node.
+#[derive(Clone, Copy, Debug, Deserialize)]
+pub(crate) struct MemoryView {
+    pub(crate) full: bool,
+}
+
+/// A member, as a node sees it.
+#[derive(Clone, Debug, Deserialize)]
+pub(crate) struct MemberView {
+    pub(crate) id: u64,
+    pub(crate) raft: Option<String>,
+    pub(crate) http: Option<String>,
+    pub(crate) kind: String,
+    pub(crate) match_index: Option<u64>,
+    pub(crate) lag_entries: Option<u64>,
+    pub(crate) healthy: bool,
+}
+
+impl ClusterView {
+    pub(crate) fn leads(&self) -> bool {
+        self.role == "leader"
+    }
+
+    pub(crate) fn missing_log(&self) -> Option<&MissingView> {
+        self.log.as_ref()?.missing.as_ref()
+    }
+
+    /// Whether both nodes know the ids of their clusters, and these differ.
+    pub(crate) fn has_other_id_than(&self, other: &Self) -> bool {
+        self.cluster_id.as_ref().zip(other.cluster_id.as_ref()).is_some_and(|(one, two)| one != two)
+    }
+
+    pub(crate) fn member(&self, id: u64) -> Option<&MemberView> {
+        self.members.iter().find(|member| member.id == id)
+    }
+}
+
+impl MemberView {
+    pub(crate) fn votes(&self) -> bool {
+        self.kind == "voter"
+    }
+}
+
+/// Why something was refused (RFC 9457).
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Refusal {
+    pub(crate) status: StatusCode,
+    pub(crate) code: String,
+    pub(crate) detail: String,
+    /// Nothing was done, and the same request may succeed later.
+    pub(crate) may_try_again: bool,
+    /// The request may have been carried out.
+    pub(crate) unknown: bool,
+}
+
+impl Refusal {
+    /// Parses an unsuccessful response, whatever server has sent it.
+    pub(crate) fn of(status: StatusCode, body: &Value) -> Self {
+        let text = |name: &str| body.get(name).and_then(Value::as_str);
+        let detail = match text("detail") {
+            Some(detail) => printable(detail),
+            None => format!("the answer is {status}"),
+        };
+        let unknown = match text("outcome") {
+            Some(outcome) => outcome != "not_applied",
+            // The response is from neither a node nor a balancer.
+            None => status.is_server_error(),
+        };
+        Self {
+            status,
+            code: text("code").map(printable).unwrap_or_default(),
+            detail,
+            may_try_again: !unknown && text("retry") == Some("safe"),
+            unknown,
+        }
+    }
+}
+
+/// Replaces control characters in text from another process or a player, so that it can neither
+/// control the terminal nor reverse the order of what follows.
+pub(crate) fn printable(text: &str) -> String {
+    text.chars().map(|c| if c.is_control() || is_invisible(c) { '\u{fffd}' } else { c }).collect()
+}
+
+/// Characters that change the direction of text, separators, and characters without width. Joiners
+/// are allowed, because emoji and some scripts need them.
+const fn is_invisible(c: char) -> bool {
+    matches!(
+        c,
+        '\u{61c}'
+            | '\u{200b}'
+            | '\u{200e}'
+            | '\u{200f}'
+            | '\u{2028}'..='\u{202e}'
+            | '\u{2060}'..='\u{206f}'
+            | '\u{feff}'
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_name_cannot_turn_the_line_round() {
+        assert_eq!(printable("a\u{202e}b\u{1b}[2J\u{2066}"), "a\u{fffd}b\u{fffd}[2J\u{fffd}");
+        assert_eq!(printable("José, 李雷, 👩\u{200d}🚀"), "José, 李雷, 👩\u{200d}🚀");
+    }
+
+    #[test]
+    fn a_refusal_says_whether_something_was_done() {
+        let of = |status, body: Value| Refusal::of(StatusCode::from_u16(status).unwrap(), &body);
+        let refusal = of(
+            503,
+            json!({ "code": "no_leader", "detail": "No\u{1b}[2J", "outcome": "not_applied",
+                    "retry": "safe" }),
+        );
+        assert!(refusal.may_try_again && !refusal.unknown);
+        assert_eq!((&*refusal.code, &*refusal.detail), ("no_leader", "No\u{fffd}[2J"));
+        let refusal = of(504, json!({ "outcome": "unknown", "retry": "never" }));
+        assert!(!refusal.may_try_again && refusal.unknown);
+        assert_eq!(refusal.detail, "the answer is 504 Gateway Timeout");
+        assert!(of(502, Value::Null).unknown && !of(404, Value::Null).unknown);
+    }
+}

@@ -1,0 +1,313 @@
+//! A load generator: many clients write scores through the balancer, on a separate board, without
+//! waiting for each other. It reads the board again and again, and accounts for every score.
+
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use http::header::{AUTHORIZATION, CONTENT_TYPE};
+use http::{Method, Request, StatusCode};
+use http_body_util::{BodyExt as _, Full, Limited};
+use hyper_util::client::legacy::Client;
+use hyper_util::client::legacy::connect::HttpConnector;
+use hyper_util::rt::TokioExecutor;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
+
+mod tally;
+
+use tally::Tally;
+
+use crate::scores::submit::new_key;
+
+const BOARD: &str = "/v1/boards/load";
+
+/// The number of players: as many as one request can look up.
+const PLAYERS: usize = 1000;
+
+/// The interval between new scores: short enough to show a short gap, long enough for a laptop.
+const WRITE_INTERVAL: Duration = Duration::from_millis(5);
+
+/// The maximum number of scores without an answer, which is reached while the cluster stands still.
+const WAITING_MAX: usize = 200;
+
+/// How often the board is read.
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
+
+/// The time limit of the balancer, and how much longer the client waits for its answer.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+const GRACE: Duration = Duration::from_secs(1);
+
+/// The pause between two attempts with the same key.
+const PAUSE: Duration = Duration::from_millis(50);
+
+/// The maximum size of an answer in bytes.
+const ANSWER_BYTES_MAX: usize = 1 << 20;
+
+/// The counts that the page shows.
+#[derive(Debug, Serialize)]
+pub(crate) struct Score {
+    pub(crate) is_on: bool,
+    pub(crate) acknowledged: u64,
+    pub(crate) lost: u64,
+    pub(crate) doubled: u64,
+    /// Whether each acknowledged score has been found on the board.
+    is_compared: bool,
+    /// The time since the last acknowledgement.
+    gap_ms: u128,
+    pub(crate) longest_gap_ms: u128,
+    per_second: u32,
+    /// Acknowledgements in each half second, the newest last.
+    bars: Vec<u32>,
+    /// Why it stopped on its own.
+    problem: Option<String>,
+}
+
+/// Writes scores and counts them.
+#[derive(Debug)]
+pub(crate) struct Load {
+    work: Arc<Work>,
+    _tasks: JoinSet<()>,
+}
+
+impl Load {
+    /// Creates the load generator, which is off. Must run inside a runtime.
+    pub(crate) fn new(balancer: SocketAddr, api_key: Option<&str>) -> Self {
+        Self::with(balancer, api_key.map(|key| format!("Bearer {key}")))
+    }
+
+    fn with(balancer: SocketAddr, authorization: Option<String>) -> Self {
+        let work = Arc::new(Work {
+            http: Client::builder(TokioExecutor::new()).build_http(),
+            balancer,
+            authorization,
+            is_on: watch::Sender::new(false),
+            tally: Mutex::new(Tally::new(PLAYERS, Instant::now())),
+            problem: Mutex::default(),
+        });
+        let mut tasks = JoinSet::new();
+        tasks.spawn(run(Arc::clone(&work)));
+        Self { work, _tasks: tasks }
+    }
+
+    pub(crate) fn is_on(&self) -> bool {
+        *self.work.is_on.borrow()
+    }
+
+    /// Turns it on or off. It counts from zero each time it is turned on.
+    pub(crate) fn turn(&mut self, is_on: bool) {
+        if is_on == self.is_on() {
+            return;
+        }
+        if self.work.problem().is_some() {
+            *self = Self::with(self.work.balancer, self.work.authorization.clone());
+        }
+        let now = Instant::now();
+        if is_on {
+            self.work.tally().begin(now);
+        } else {
+            self.work.tally().pause(now);
+        }
+        self.work.is_on.send_replace(is_on);
+    }
+
+    /// Turns it off and waits until each score was looked up, within the time limit.
+    pub(crate) async fn finish(&mut self, patience: Duration) {
+        self.turn(false);
+        let looked_up = async {
+            while !self.work.tally().is_compared() {
+                sleep(PAUSE).await;
+            }
+        };
+        let _ = timeout(patience, looked_up).await;
+    }
+
+    pub(crate) fn score(&self) -> Score {
+        let (mut tally, now) = (self.work.tally(), Instant::now());
+        Score {
+            is_on: self.is_on(),
+            acknowledged: tally.acknowledged,
+            lost: tally.lost,
+            doubled: tally.doubled,
+            is_compared: tally.is_compared(),
+            gap_ms: tally.gap(now).as_millis(),
+            longest_gap_ms: tally.longest_gap(now).as_millis(),
+            per_second: tally.per_second(now),
+            bars: tally.bars(now),
+            problem: self.work.problem().clone(),
+        }
+    }
+}
+
+#[derive(Debug)]
+struct Work {
+    http: Client<HttpConnector, Full<Bytes>>,
+    balancer: SocketAddr,
+    authorization: Option<String>,
+    is_on: watch::Sender<bool>,
+    tally: Mutex<Tally>,
+    problem: Mutex<Option<String>>,
+}
+
+/// The relevant fields of a refusal.
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+struct ProblemDocument {
+    title: String,
+    retry: String,
+}
+
+/// The relevant fields of the board.
+#[derive(Debug, Deserialize)]
+struct Board {
+    players: Vec<PlayerScore>,
+}
+
+#[derive(Debug, Deserialize)]
+struct PlayerScore {
+    player: String,
+    score: i64,
+}
+
+async fn run(work: Arc<Work>) {
+    let mut is_on = work.is_on.subscribe();
+    if is_on.wait_for(|is_on| *is_on).await.is_err() {
+        return;
+    }
+    if work.insist(Method::PUT, "", &json!({ "operator": "sum" })).await {
+        tokio::join!(write(&work), check(&work));
+    }
+}
+
+/// Writes scores while it is on, without waiting for earlier ones.
+async fn write(work: &Arc<Work>) {
+    let mut is_on = work.is_on.subscribe();
+    let mut writing = JoinSet::new();
+    let mut next = interval(WRITE_INTERVAL);
+    next.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    loop {
+        next.tick().await;
+        while writing.try_join_next().is_some() {}
+        if is_on.wait_for(|is_on| *is_on).await.is_err() {
+            return;
+        }
+        if writing.len() >= WAITING_MAX {
+            continue;
+        }
+        let Some(player) = work.tally().take() else { continue };
+        let work = Arc::clone(work);
+        writing.spawn(async move {
+            let score = json!({ "player": name(player), "score": 1 });
+            if work.insist(Method::POST, "/scores", &score).await {
+                work.tally().acknowledged(player, Instant::now());
+            }
+        });
+    }
+}
+
+/// Compares the board with the acknowledged scores, until all of them were found there.
+async fn check(work: &Work) {
+    let names: Vec<String> = (0..PLAYERS).map(name).collect();
+    let question = json!({ "players": names });
+    let mut is_on = work.is_on.subscribe();
+    loop {
+        let has_ended = work.problem().is_some();
+        let before = work.tally().look();
+        let answer = work.ask(&Method::POST, "/players:batchGet", &question, None).await;
+        let board = match answer {
+            Some((StatusCode::OK, body)) => serde_json::from_slice::<Board>(&body).ok(),
+            // The board existed before, so all its scores are lost.
+            Some((StatusCode::NOT_FOUND, _)) => Some(Board { players: Vec::new() }),
+            _ => None,
+        };
+        if let Some(board) = board {
+            let mut scores = vec![0; PLAYERS];
+            for PlayerScore { player, score } in board.players {
+                if let Ok(at) = names.binary_search(&player) {
+                    scores[at] = score;
+                }
+            }
+            work.tally().compare(&before, &scores);
+            if has_ended {
+                return;
+            }
+        }
+        sleep(CHECK_INTERVAL).await;
+        let is_settled = work.tally().is_settled();
+        if is_settled && is_on.wait_for(|is_on| *is_on).await.is_err() {
+            return;
+        }
+    }
+}
+
+/// The name of a player. Names sort in the order of the numbers.
+fn name(player: usize) -> String {
+    format!("player {player:03}")
+}
+
+impl Work {
+    fn tally(&self) -> MutexGuard<'_, Tally> {
+        // The value is consistent after every call, so a panic elsewhere does no harm.
+        self.tally.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn problem(&self) -> MutexGuard<'_, Option<String>> {
+        self.problem.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Repeats a request with the same key until it succeeds. Returns `false` if it never will;
+    /// then the load stops.
+    async fn insist(&self, method: Method, path: &str, body: &Value) -> bool {
+        let key = new_key();
+        loop {
+            match self.ask(&method, path, body, Some(&key)).await {
+                Some((status, _)) if status.is_success() => return true,
+                Some((_, body)) => {
+                    let refusal: ProblemDocument =
+                        serde_json::from_slice(&body).unwrap_or_default();
+                    if refusal.retry == "never" {
+                        *self.problem() = Some(refusal.title);
+                        self.tally().pause(Instant::now());
+                        self.is_on.send_replace(false);
+                        return false;
+                    }
+                }
+                None => {}
+            }
+            sleep(PAUSE).await;
+        }
+    }
+
+    /// Sends a request; `None` if there is no answer.
+    async fn ask(
+        &self,
+        method: &Method,
+        path: &str,
+        body: &Value,
+        key: Option<&str>,
+    ) -> Option<(StatusCode, Bytes)> {
+        let mut request = Request::builder()
+            .method(method)
+            .uri(format!("http://{}{BOARD}{path}", self.balancer))
+            .header(CONTENT_TYPE, "application/json")
+            .header("Request-Timeout", format!("{}ms", REQUEST_TIMEOUT.as_millis()));
+        if let Some(key) = key {
+            request = request.header("Idempotency-Key", key);
+        }
+        if let Some(authorization) = &self.authorization {
+            request = request.header(AUTHORIZATION, authorization);
+        }
+        let request = request.body(Full::from(body.to_string())).ok()?;
+        let asking = async {
+            let answer = self.http.request(request).await.ok()?;
+            let status = answer.status();
+            let body = Limited::new(answer.into_body(), ANSWER_BYTES_MAX).collect().await.ok()?;
+            Some((status, body.to_bytes()))
+        };
+        timeout(REQUEST_TIMEOUT + GRACE, asking).await.ok()?
+    }
+}

@@ -1,0 +1,542 @@
+//! The plan of the cluster: addresses, ports and directories, checked before anything starts.
+
+use std::ffi::OsString;
+use std::fmt;
+use std::fs::{DirBuilder, File, OpenOptions};
+use std::io::{ErrorKind, Read as _, Write as _};
+use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::os::unix::fs::DirBuilderExt as _;
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use raft_core::NodeId;
+use rustix::fs::{FlockOperation, flock};
+use rustix::io::Errno;
+
+use super::relays::End;
+use crate::data_home::data_dir;
+use crate::offline::certs;
+use crate::offline::certs::CertsArgs;
+
+/// The default port of the balancer; node *i* answers HTTP *i* ports above it.
+const BASE_PORT: u16 = 8080;
+
+/// Raft ports are this far below the HTTP ports.
+const RAFT_BELOW_HTTP: u16 = 1000;
+
+/// The name of the cluster, which is also in the certificates; it is the program's default.
+const CLUSTER: &str = "leaderboard";
+
+/// How long certificates are valid; there are new ones at every start.
+const CERTIFICATE_DAYS: u32 = 365;
+
+/// The file with the number of nodes that the data belongs to.
+const NODES_FILE: &str = "nodes";
+
+/// The socket on which the launcher receives requests from the balancer.
+const SOCKET_FILE: &str = "launcher.socket";
+
+/// Only on Linux does each loopback address have its own ports, and does the kernel show who has
+/// connected.
+const CAN_RELAY: bool = cfg!(target_os = "linux");
+
+/// The loopback address at which nodes listen behind their relays.
+const BEHIND_RELAYS: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 2);
+
+/// The lock file of a running launcher, which has the address of its page.
+const LAUNCHER_FILE: &str = "launcher";
+
+/// Options of `leaderboard cluster`.
+#[derive(Clone, Debug, Args)]
+pub struct ClusterArgs {
+    /// How many nodes; a majority of them must be up
+    #[arg(long, value_name = "COUNT", default_value_t = 3,
+          value_parser = clap::value_parser!(u16).range(1..=9))]
+    nodes: u16,
+    /// Directory for data and logs, which stay between runs [default: leaderboard/cluster in $XDG_DATA_HOME or
+    /// ~/.local/share]
+    #[arg(long, value_name = "DIR")]
+    data_dir: Option<PathBuf>,
+    /// Where the balancer serves the page and the API [default: port --base-port of 127.0.0.1]
+    #[arg(long, value_name = "HOST:PORT")]
+    listen: Option<SocketAddr>,
+    /// Node I answers HTTP at port BASE+I and talks Raft at port BASE+I-1000
+    #[arg(long, value_name = "BASE", default_value_t = BASE_PORT,
+          value_parser = clap::value_parser!(u16).range(1024..=65_000))]
+    base_port: u16,
+    /// Encrypt the connections between nodes, with certificates that are created at every start
+    #[arg(long)]
+    tls: bool,
+    /// Connect the nodes directly, not through this program: a little faster, but no node can be cut off
+    #[arg(long)]
+    direct: bool,
+    /// File with the API keys that clients need; `leaderboard key new` creates keys
+    #[arg(long, value_name = "FILE", requires = "api_key")]
+    api_keys: Option<PathBuf>,
+    /// Require no API keys even if other machines can reach --listen
+    #[arg(long, conflicts_with = "api_keys")]
+    no_api_keys: bool,
+    /// API key of this program. The status needs the scope read; writing and checking scores needs admin
+    #[arg(long, env = "LEADERBOARD_API_KEY", hide_env_values = true, value_name = "KEY")]
+    api_key: Option<String>,
+}
+
+/// One of the processes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Member {
+    Node(u16),
+    Balancer,
+}
+
+impl fmt::Display for Member {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Node(id) => write!(f, "node {id}"),
+            Self::Balancer => f.write_str("balancer"),
+        }
+    }
+}
+
+impl Member {
+    /// The name of the process in commands.
+    pub(crate) fn key(self) -> String {
+        match self {
+            Self::Node(id) => id.to_string(),
+            Self::Balancer => "b".to_owned(),
+        }
+    }
+}
+
+/// The settings for the whole run.
+#[derive(Debug)]
+pub(crate) struct Plan {
+    nodes: u16,
+    base_port: u16,
+    listen: SocketAddr,
+    data_dir: PathBuf,
+    tls: bool,
+    direct: bool,
+    api_keys: Option<PathBuf>,
+    no_api_keys: bool,
+    api_key: Option<String>,
+}
+
+impl Plan {
+    /// Creates the plan, with defaults for missing options.
+    pub(crate) fn new(options: &ClusterArgs) -> Result<Self, String> {
+        let data_dir = match &options.data_dir {
+            Some(data_dir) => data_dir.clone(),
+            None => std::env::current_exe()
+                .ok()
+                .and_then(|exe| data_dir_of_example(&exe))
+                .or_else(|| data_dir("cluster"))
+                .ok_or("you have no home directory for the data: give --data-dir DIR")?,
+        };
+        let listen = options.listen.unwrap_or_else(|| loopback(options.base_port));
+        let ClusterArgs { nodes, base_port, tls, no_api_keys, .. } = *options;
+        let direct = options.direct || !CAN_RELAY;
+        let (api_keys, api_key) = (options.api_keys.clone(), options.api_key.clone());
+        if !listen.ip().is_loopback() && api_keys.is_none() && !no_api_keys {
+            return Err(format!(
+                "other machines can reach --listen {listen}, and each of them could do everything: give \
+                 --api-keys FILE, or --no-api-keys if that is what you want"
+            ));
+        }
+        let plan = Self {
+            nodes,
+            base_port,
+            listen,
+            data_dir,
+            tls,
+            direct,
+            api_keys,
+            no_api_keys,
+            api_key,
+        };
+        match plan.nodes().find(|&id| listen.port() == plan.http(id).port()) {
+            Some(id) => Err(format!(
+                "--listen {listen} takes the HTTP port of node {id}: choose another, or move the \
+                 nodes with --base-port"
+            )),
+            None => Ok(plan),
+        }
+    }
+
+    /// Checks that the ports are free and that the data belongs to this cluster and is not in use,
+    /// because a child process could report this only in its log. The data directory stays locked
+    /// as long as the returned file is open.
+    pub(crate) fn check(&self) -> Result<File, String> {
+        // This comes first: otherwise a second launcher would only get the advice to use other
+        // ports.
+        let claim = self.claim_data_dir()?;
+        self.check_ports()?;
+        self.make_certificates()?;
+        Ok(claim)
+    }
+
+    fn check_ports(&self) -> Result<(), String> {
+        let below_listen = "choose another with --listen HOST:PORT";
+        let below_base = "choose others with --base-port BASE";
+        let mut ports = vec![(self.listen, "the balancer".to_owned(), below_listen)];
+        for id in self.nodes() {
+            ports.push((self.http(id), format!("HTTP of node {id}"), below_base));
+            ports.push((self.raft(id), format!("Raft of node {id}"), below_base));
+            if !self.direct {
+                ports.push((self.raft_behind(id), format!("Raft of node {id}"), below_base));
+            }
+        }
+        for (address, purpose, advice) in ports {
+            TcpListener::bind(address).map_err(|error| match error.kind() {
+                ErrorKind::AddrInUse => format!(
+                    "port {} ({purpose}) is in use: stop what uses it (another cluster, perhaps), \
+                     or {advice}",
+                    address.port()
+                ),
+                _ => format!("cannot listen on {address} ({purpose}): {error}; {advice}"),
+            })?;
+        }
+        Ok(())
+    }
+
+    /// Makes new certificates for all nodes if TLS is on; the authority stays.
+    fn make_certificates(&self) -> Result<(), String> {
+        if !self.tls {
+            return Ok(());
+        }
+        let certs = CertsArgs {
+            out: self.certs_dir(),
+            cluster: CLUSTER.to_owned(),
+            nodes: self.nodes().filter_map(node_id).collect(),
+            http: Vec::new(),
+            days: CERTIFICATE_DAYS,
+            renew: true,
+        };
+        certs::make(&certs)
+            .map(|_| ())
+            .map_err(|error| format!("cannot make certificates: {error}"))
+    }
+
+    /// Locks the data directory: only one launcher at a time may use it.
+    fn claim_data_dir(&self) -> Result<File, String> {
+        let shown = self.data_dir.display();
+        DirBuilder::new().recursive(true).mode(0o700).create(&self.data_dir).map_err(|error| {
+            format!("cannot create {shown}: {error}; choose another --data-dir")
+        })?;
+        let path = self.data_dir.join(LAUNCHER_FILE);
+        let failed = |error| format!("cannot use {}: {error}", path.display());
+        let mut options = OpenOptions::new();
+        options.read(true).write(true).create(true).truncate(false);
+        let mut file = options.open(&path).map_err(failed)?;
+        match flock(&file, FlockOperation::NonBlockingLockExclusive) {
+            Ok(()) => {}
+            Err(Errno::WOULDBLOCK) => {
+                let mut page = String::new();
+                // The address is only for the message; another launcher may be writing it now.
+                let _ = file.read_to_string(&mut page);
+                let page = page.trim();
+                return Err(format!(
+                    "another launcher runs the cluster in {shown} already: its page is {page}\n\
+                     Use that one, or stop it first (q or Ctrl-C where it runs). For a second cluster give \
+                     another --data-dir and another --base-port."
+                ));
+            }
+            Err(error) => return Err(failed(error.into())),
+        }
+        let page = page_address(self.listen);
+        file.set_len(0).and_then(|()| writeln!(file, "{page}")).map_err(failed)?;
+        self.check_size()?;
+        Ok(file)
+    }
+
+    /// Checks the number of nodes, which is fixed with the data: nodes that believe in clusters of
+    /// different sizes could elect two leaders.
+    fn check_size(&self) -> Result<(), String> {
+        let shown = self.data_dir.display();
+        let file = self.data_dir.join(NODES_FILE);
+        match std::fs::read_to_string(&file) {
+            Ok(nodes) if nodes.trim() == self.nodes.to_string() => Ok(()),
+            Ok(nodes) => Err(format!(
+                "{shown} holds a cluster of {} nodes: give --nodes {}, or another --data-dir",
+                nodes.trim(),
+                nodes.trim()
+            )),
+            Err(error) if error.kind() == ErrorKind::NotFound => {
+                std::fs::write(&file, format!("{}\n", self.nodes))
+                    .map_err(|error| format!("cannot write {}: {error}", file.display()))
+            }
+            Err(error) => Err(format!("cannot read {}: {error}", file.display())),
+        }
+    }
+
+    pub(crate) fn nodes(&self) -> impl Iterator<Item = u16> + use<> {
+        1..=self.nodes
+    }
+
+    /// All processes, in the order of their start.
+    pub(crate) fn members(&self) -> impl Iterator<Item = Member> + use<> {
+        self.nodes().map(Member::Node).chain([Member::Balancer])
+    }
+
+    pub(crate) fn listen(&self) -> SocketAddr {
+        self.listen
+    }
+
+    /// The key for requests to the nodes, if they require one.
+    pub(crate) fn api_key(&self) -> Option<&str> {
+        self.api_key.as_deref()
+    }
+
+    pub(crate) fn http(&self, id: u16) -> SocketAddr {
+        loopback(self.base_port + id)
+    }
+
+    /// The address at which the other nodes reach this one.
+    pub(crate) fn raft(&self, id: u16) -> SocketAddr {
+        loopback(self.base_port + id - RAFT_BELOW_HTTP)
+    }
+
+    /// The address at which a node listens: behind its relay, if there is one.
+    fn raft_behind(&self, id: u16) -> SocketAddr {
+        let address = self.raft(id);
+        if self.direct { address } else { SocketAddr::from((BEHIND_RELAYS, address.port())) }
+    }
+
+    /// The ends of the relays, unless the nodes connect directly.
+    pub(crate) fn relays(&self) -> Option<Vec<End>> {
+        let end = |node| End { node, relay: self.raft(node), listens: self.raft_behind(node) };
+        (!self.direct).then(|| self.nodes().map(end).collect())
+    }
+
+    /// The socket for requests from the page, which the balancer forwards.
+    pub(crate) fn socket(&self) -> PathBuf {
+        self.data_dir.join(SOCKET_FILE)
+    }
+
+    pub(crate) fn data_dir(&self) -> &Path {
+        &self.data_dir
+    }
+
+    pub(crate) fn node_dir(&self, id: u16) -> PathBuf {
+        self.data_dir.join(format!("node-{id}"))
+    }
+
+    fn certs_dir(&self) -> PathBuf {
+        self.data_dir.join("certs")
+    }
+
+    /// The log file for the standard output and error of a process.
+    pub(crate) fn log(&self, member: Member) -> PathBuf {
+        self.data_dir.join(match member {
+            Member::Node(id) => format!("node-{id}.log"),
+            Member::Balancer => "balancer.log".to_owned(),
+        })
+    }
+
+    /// The arguments that make this program run as one of the processes.
+    pub(crate) fn arguments(&self, member: Member) -> Vec<OsString> {
+        let list = |item: &dyn Fn(u16) -> String| {
+            OsString::from(self.nodes().map(item).collect::<Vec<_>>().join(","))
+        };
+        let mut arguments: Vec<OsString> = vec!["--exit-with-stdin".into()];
+        let mut option = |name: &str, value: OsString| arguments.extend([name.into(), value]);
+        if let Some(file) = &self.api_keys {
+            option("--api-keys", file.into());
+        }
+        match member {
+            Member::Node(id) => {
+                option("--id", id.to_string().into());
+                option("--data-dir", self.node_dir(id).into());
+                option("--http", self.http(id).to_string().into());
+                option("--raft", self.raft_behind(id).to_string().into());
+                option("--peers", list(&|id| format!("{id}={}", self.raft(id))));
+                option("--http-peers", list(&|id| format!("{id}={}", self.http(id))));
+                // Nodes that join later learn the addresses of the others from this.
+                option("--advertise", self.raft(id).to_string().into());
+                if let Some(node) = node_id(id).filter(|_| self.tls) {
+                    let files = certs::files(&self.certs_dir(), node);
+                    option("--cluster", CLUSTER.into());
+                    option("--tls-ca", files.ca.into());
+                    option("--tls-cert", files.certificate.into());
+                    option("--tls-key", files.key.into());
+                }
+                arguments.insert(0, "node".into());
+            }
+            Member::Balancer => {
+                option("--listen", self.listen.to_string().into());
+                option("--nodes", list(&|id| self.http(id).to_string()));
+                option("--launcher", self.socket().into());
+                arguments.extend(self.no_api_keys.then(|| "--no-api-keys".into()));
+                arguments.insert(0, "balancer".into());
+            }
+        }
+        arguments
+    }
+}
+
+/// The id as a [`NodeId`]; node numbers begin at 1.
+fn node_id(id: u16) -> Option<NodeId> {
+    NodeId::new(id.into())
+}
+
+fn loopback(port: u16) -> SocketAddr {
+    SocketAddr::from((Ipv4Addr::LOCALHOST, port))
+}
+
+/// `target/<profile>/examples/cluster` → `target/cluster-data`: all profiles share the data.
+fn data_dir_of_example(exe: &Path) -> Option<PathBuf> {
+    let examples = exe.parent().filter(|dir| dir.ends_with("examples"))?;
+    Some(examples.parent()?.parent()?.join("cluster-data"))
+}
+
+/// The shortest readable form of a path: relative to the current directory, if it is below.
+pub(crate) fn shown(path: &Path) -> String {
+    let here = std::env::current_dir().ok();
+    let below = here.as_deref().and_then(|here| path.strip_prefix(here).ok());
+    below.unwrap_or(path).display().to_string()
+}
+
+/// The address of the page for a browser on this machine.
+pub(crate) fn page_address(listen: SocketAddr) -> String {
+    match listen.ip().is_unspecified() {
+        true => format!("http://localhost:{}/", listen.port()),
+        false => format!("http://{listen}/"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::FromArgMatches as _;
+
+    use super::*;
+
+    fn plan(arguments: &[&str]) -> Result<Plan, String> {
+        plan_in(Path::new("d"), arguments)
+    }
+
+    fn plan_in(dir: &Path, arguments: &[&str]) -> Result<Plan, String> {
+        let command = ClusterArgs::augment_args(clap::Command::new("cluster"));
+        let dir = dir.to_str().expect("UTF-8");
+        let arguments = [&["cluster", "--data-dir", dir], arguments].concat();
+        let matches = command.try_get_matches_from(arguments).expect("options are valid");
+        Plan::new(&ClusterArgs::from_arg_matches(&matches).expect("options are valid"))
+    }
+
+    fn flag(plan: &Plan, member: Member, name: &str) -> String {
+        let arguments = plan.arguments(member);
+        let at = arguments.iter().position(|argument| argument == name).expect("it is given");
+        arguments[at + 1].to_str().expect("ASCII").to_owned()
+    }
+
+    #[test]
+    fn the_defaults_are_the_documented_addresses() {
+        let plan = plan(&[]).expect("it can run");
+        assert_eq!(flag(&plan, Member::Balancer, "--listen"), "127.0.0.1:8080");
+        let nodes = "127.0.0.1:8081,127.0.0.1:8082,127.0.0.1:8083";
+        assert_eq!(flag(&plan, Member::Balancer, "--nodes"), nodes);
+        let peers = "1=127.0.0.1:7081,2=127.0.0.1:7082,3=127.0.0.1:7083";
+        assert_eq!(flag(&plan, Member::Node(2), "--peers"), peers);
+        assert_eq!(flag(&plan, Member::Node(2), "--advertise"), "127.0.0.1:7082");
+        assert_eq!(flag(&plan, Member::Node(2), "--http"), "127.0.0.1:8082");
+        assert_eq!(flag(&plan, Member::Node(2), "--data-dir"), "d/node-2");
+    }
+
+    #[test]
+    fn nodes_talk_through_this_program_unless_told_otherwise() {
+        let direct = plan(&["--direct"]).expect("it can run");
+        assert_eq!(flag(&direct, Member::Node(2), "--raft"), "127.0.0.1:7082");
+        assert!(direct.relays().is_none());
+        if CAN_RELAY {
+            let relayed = plan(&[]).expect("it can run");
+            assert_eq!(flag(&relayed, Member::Node(2), "--raft"), "127.0.0.2:7082");
+            let relays = relayed.relays().expect("there are relays");
+            assert_eq!(relays[1].relay.to_string(), "127.0.0.1:7082");
+        }
+    }
+
+    #[test]
+    fn the_base_port_moves_everything() {
+        let plan = plan(&["--base-port", "9500", "--nodes", "1"]).expect("it can run");
+        assert_eq!(flag(&plan, Member::Balancer, "--listen"), "127.0.0.1:9500");
+        assert_eq!(flag(&plan, Member::Node(1), "--http"), "127.0.0.1:9501");
+        assert_eq!(flag(&plan, Member::Node(1), "--advertise"), "127.0.0.1:8501");
+    }
+
+    #[test]
+    fn keys_are_asked_for_everywhere_or_not_at_all() {
+        let keys = plan(&["--api-keys", "k", "--api-key", "s", "--listen", "0.0.0.0:8080"]);
+        let keys = keys.expect("it can run");
+        for member in keys.members() {
+            assert_eq!(flag(&keys, member, "--api-keys"), "k", "{member}");
+        }
+        assert_eq!(keys.api_key(), Some("s"));
+        let error = plan(&["--listen", "0.0.0.0:8080"]).expect_err("open to others");
+        assert!(error.contains("--no-api-keys"), "{error}");
+        let open = plan(&["--listen", "0.0.0.0:8080", "--no-api-keys"]).expect("it can run");
+        let is_open = |argument: &OsString| argument == "--no-api-keys";
+        assert!(open.arguments(Member::Balancer).iter().any(is_open));
+        assert!(!open.arguments(Member::Node(1)).iter().any(is_open), "it listens here only");
+    }
+
+    #[test]
+    fn certificates_are_made_and_given_to_the_nodes_if_they_are_wanted() {
+        let plain = plan(&[]).expect("it can run");
+        assert!(!plain.arguments(Member::Node(1)).iter().any(|argument| argument == "--tls-ca"));
+        assert_eq!(plain.make_certificates(), Ok(()));
+        assert!(!plain.certs_dir().exists());
+        let dir = tempfile::tempdir().expect("a directory");
+        let plan = plan_in(dir.path(), &["--tls"]).expect("it can run");
+        for _start in 1..=2 {
+            assert_eq!(plan.make_certificates(), Ok(()));
+            for option in ["--tls-ca", "--tls-cert", "--tls-key"] {
+                let file = flag(&plan, Member::Node(3), option);
+                assert!(Path::new(&file).exists(), "{file}");
+            }
+        }
+    }
+
+    #[test]
+    fn the_balancer_may_not_take_a_nodes_port() {
+        let error = plan(&["--listen", "127.0.0.1:8083"]).expect_err("a clash");
+        assert!(error.contains("node 3") && error.contains("--base-port"), "{error}");
+    }
+
+    #[test]
+    fn data_is_kept_below_the_target_directory() {
+        let exe = Path::new("/repo/target/release/examples/cluster");
+        assert_eq!(data_dir_of_example(exe), Some("/repo/target/cluster-data".into()));
+        assert_eq!(data_dir_of_example(Path::new("/usr/bin/cluster")), None);
+    }
+
+    #[test]
+    fn data_of_a_cluster_of_another_size_is_refused() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let plan = |nodes| plan_in(dir.path(), &["--nodes", nodes]).expect("it can run");
+        for _start in 1..=2 {
+            plan("3").claim_data_dir().expect("it can run");
+        }
+        let error = plan("5").claim_data_dir().expect_err("another size");
+        assert!(error.contains("--nodes 3"), "{error}");
+    }
+
+    #[test]
+    fn a_second_launcher_is_told_at_once_where_the_first_one_is() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let plan = |port| plan_in(dir.path(), &["--base-port", port]).expect("it can run");
+        let first = plan("9500").claim_data_dir().expect("nobody is there");
+        for base_port in ["9500", "9600"] {
+            let error = plan(base_port).check().expect_err("it is in use");
+            assert!(error.contains("http://127.0.0.1:9500/"), "{error}");
+        }
+        drop(first);
+        plan("9600").claim_data_dir().expect("the first one has ended");
+    }
+
+    #[test]
+    fn a_port_in_use_is_named_with_what_to_do() {
+        let taken = TcpListener::bind(loopback(0)).expect("a port");
+        let address = taken.local_addr().expect("an address").to_string();
+        let error = plan(&["--listen", &address]).and_then(|plan| plan.check_ports());
+        let error = error.expect_err("the port is taken");
+        assert!(error.contains("the balancer") && error.contains("--listen"), "{error}");
+    }
+}

@@ -1,0 +1,25 @@
+//! The command-line tools of the leaderboard: every command of the program except the two servers.
+//!
+//! | module | contents |
+//! |---|---|
+//! | [`ClientCommand`] | the commands for a running cluster: `admin` for operators, `scores` for everybody |
+//! | `client` | their HTTP client: endpoints, failover, retries |
+//! | [`offline`] | commands for files: logs and certificates |
+//! | [`launcher`] | `leaderboard cluster`, which supervises a cluster's processes on one machine |
+//! | [`output`], [`exit`] | what commands print, and their exit codes |
+//! | [`peers`], [`data_home`] | options that the tools share with a node |
+//!
+//! `leaderboard-app` re-exports the stable API. The rest is public for that crate alone.
+
+mod admin;
+mod client;
+mod command;
+pub mod data_home;
+pub mod exit;
+pub mod launcher;
+pub mod offline;
+pub mod output;
+pub mod peers;
+mod scores;
+
+pub use command::ClientCommand;

@@ -1,0 +1,4 @@
+//! Commands that need no running cluster.
+
+pub mod certs;
+pub mod log;

@@ -1,0 +1,391 @@
+//! `leaderboard certs`: creates a certificate authority for the cluster, a certificate for each
+//! node, for TLS between nodes, and one for TLS with clients (`clients`).
+
+use std::collections::BTreeSet;
+use std::fs::{self, OpenOptions};
+use std::io::{self, Write as _};
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use leaderboard_app_http::protection::{CertificateFiles, validity_of};
+use raft_grpc::{ConfigError, NodeId, TlsError, TlsFiles};
+use rcgen::{
+    BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
+    KeyUsagePurpose,
+};
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject as _;
+use time::OffsetDateTime;
+
+use crate::peers::node_id;
+
+mod clients;
+
+/// Options of `leaderboard certs`.
+#[derive(Clone, Debug, clap::Args)]
+pub struct CertsArgs {
+    /// Directory for the files: ca.pem and ca.key, and for each node n1.pem and n1.key. An existing
+    /// authority in it is used again
+    #[arg(long, value_name = "DIR")]
+    pub out: PathBuf,
+    /// Name of the cluster, as for `leaderboard node`: lower-case letters, digits and hyphens. The
+    /// certificates contain it
+    #[arg(long, env = "LEADERBOARD_CLUSTER", value_name = "NAME", default_value = "leaderboard")]
+    pub cluster: String,
+    /// Numbers of the nodes
+    #[arg(
+        long,
+        value_name = "ID,…",
+        value_delimiter = ',',
+        required_unless_present = "http",
+        value_parser = node_id
+    )]
+    pub nodes: Vec<NodeId>,
+    /// Names and addresses under which clients reach the balancer and the nodes. Also creates http.pem and
+    /// http.key for --http-tls-cert and --http-tls-key. Clients must trust ca.pem
+    #[arg(long, value_name = "HOST,…", value_delimiter = ',')]
+    pub http: Vec<String>,
+    /// Days for which the certificates are valid
+    #[arg(
+        long,
+        value_name = "DAYS",
+        default_value_t = 365,
+        value_parser = clap::value_parser!(u32).range(1..=3650)
+    )]
+    pub days: u32,
+    /// Replace existing certificates. Running nodes and balancers load the new files within seconds
+    #[arg(long)]
+    pub renew: bool,
+}
+
+/// Why no certificates were created.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum CertsError {
+    /// A certificate cannot contain this name.
+    #[error(transparent)]
+    Name(#[from] ConfigError),
+    /// Files would be overwritten.
+    #[error("{} already exists: replace it with --renew", .0.display())]
+    Exists(PathBuf),
+    /// Either the certificate or the key of the authority is missing.
+    #[error("{} is missing: without it the authority of {} cannot sign", .0.display(), .1.display())]
+    NoAuthority(PathBuf, PathBuf),
+    /// A file cannot be read or written.
+    #[error("{}: {source}", file.display())]
+    File {
+        /// The file.
+        file: PathBuf,
+        /// The error of the operating system.
+        source: io::Error,
+    },
+    /// The key of the authority cannot be used, or the system provides no random numbers.
+    #[error("cannot sign with {}: {source}", key.display())]
+    Sign {
+        /// The key of the authority.
+        key: PathBuf,
+        /// The cause.
+        source: rcgen::Error,
+    },
+    /// A node could not use the new certificate.
+    #[error("{source}; is the authority in {} that of the cluster {cluster:?}?", dir.display())]
+    Unusable {
+        /// The directory of the authority.
+        dir: PathBuf,
+        /// The cluster that it should belong to.
+        cluster: String,
+        /// The cause.
+        source: TlsError,
+    },
+}
+
+/// The validity of the authority's certificate. Nodes ignore it: they trust an authority until its
+/// file is replaced.
+const AUTHORITY_DAYS: u64 = 3650;
+
+/// How far a clock may be behind and still accept a new certificate.
+const CLOCKS_BEHIND: Duration = Duration::from_secs(60 * 60);
+
+/// The certificate of the authority.
+fn ca(dir: &Path) -> PathBuf {
+    dir.join("ca.pem")
+}
+
+fn ca_key(dir: &Path) -> PathBuf {
+    dir.join("ca.key")
+}
+
+/// Where [`make`] puts the files of a node.
+#[must_use]
+pub fn files(dir: &Path, node: NodeId) -> TlsFiles {
+    TlsFiles {
+        ca: ca(dir),
+        certificate: dir.join(format!("{node}.pem")),
+        key: dir.join(format!("{node}.key")),
+    }
+}
+
+/// Where [`make`] puts the certificate for clients and its key.
+#[must_use]
+pub fn http_files(dir: &Path) -> CertificateFiles {
+    CertificateFiles { certificate: dir.join("http.pem"), key: dir.join("http.key") }
+}
+
+/// Creates the certificates, and the authority if there is none; returns whether the authority is
+/// new. Replaces no file until all are created and have passed the checks of a node.
+///
+/// # Errors
+/// If files would be overwritten, the authority is incomplete or of another cluster, or a file
+/// cannot be read or written.
+pub fn make(args: &CertsArgs) -> Result<bool, CertsError> {
+    let CertsArgs { out, cluster, nodes, http, days, renew } = args;
+    let nodes: BTreeSet<NodeId> = nodes.iter().copied().collect();
+    let mut pairs = Vec::new();
+    for &node in &nodes {
+        TlsFiles::node_name(cluster, node)?;
+        let TlsFiles { ca: _, certificate, key } = files(out, node);
+        pairs.push([certificate, key]);
+    }
+    let for_clients = http_files(out);
+    if !http.is_empty() {
+        pairs.push([for_clients.certificate.clone(), for_clients.key.clone()]);
+    }
+    for pair in pairs {
+        if let Some(file) = pair.into_iter().find(|file| file.exists() && !renew) {
+            return Err(CertsError::Exists(file));
+        }
+    }
+    fs::create_dir_all(out).map_err(|source| CertsError::File { file: out.clone(), source })?;
+    let mut drafts = Drafts::default();
+    let (authority, is_new) = Authority::open(out, cluster, &mut drafts)?;
+    let ca = if is_new { draft(&ca(out)) } else { ca(out) };
+    for &node in &nodes {
+        let TlsFiles { certificate, key, .. } = files(out, node);
+        let (certificate_pem, key_pem) = authority.certify(node, *days)?;
+        // The key first: it is useless without the certificate.
+        drafts.write(&key, &key_pem, PRIVATE)?;
+        drafts.write(&certificate, &certificate_pem, PUBLIC)?;
+        let drafted =
+            TlsFiles { ca: ca.clone(), certificate: draft(&certificate), key: draft(&key) };
+        let checked = drafted.check(cluster, node);
+        checked.map_err(|source| CertsError::Unusable {
+            dir: out.clone(),
+            cluster: cluster.clone(),
+            source,
+        })?;
+    }
+    if !http.is_empty() {
+        let CertificateFiles { certificate, key } = for_clients;
+        let (certificate_pem, key_pem) = authority.certify_for_clients(http, *days)?;
+        drafts.write(&key, &key_pem, PRIVATE)?;
+        drafts.write(&certificate, &certificate_pem, PUBLIC)?;
+        let checked = clients::check(&ca, &draft(&certificate), http);
+        checked.map_err(|source| CertsError::Unusable {
+            dir: out.clone(),
+            cluster: cluster.clone(),
+            source,
+        })?;
+    }
+    drafts.publish()?;
+    Ok(is_new)
+}
+
+/// The certificate authority.
+struct Authority {
+    cluster: String,
+    key_file: PathBuf,
+    issuer: Issuer<'static, KeyPair>,
+    /// When its certificate expires, in seconds since 1970. Nodes ignore that, but clients do not.
+    expires: u64,
+}
+
+impl Authority {
+    /// Opens the existing authority or drafts a new one; returns whether it is new.
+    fn open(dir: &Path, cluster: &str, drafts: &mut Drafts) -> Result<(Self, bool), CertsError> {
+        let (ca, key_file) = (ca(dir), ca_key(dir));
+        let sign = |source| CertsError::Sign { key: ca_key(dir), source };
+        let is_new = match (ca.exists(), key_file.exists()) {
+            (true, true) => false,
+            (false, false) => true,
+            (false, true) => return Err(CertsError::NoAuthority(ca, dir.to_owned())),
+            (true, false) => return Err(CertsError::NoAuthority(key_file, dir.to_owned())),
+        };
+        let params = authority_of(cluster);
+        let key = if is_new {
+            let key = KeyPair::generate().map_err(sign)?;
+            let certificate = params.self_signed(&key).map_err(sign)?;
+            drafts.write(&key_file, &key.serialize_pem(), PRIVATE)?;
+            drafts.write(&ca, &certificate.pem(), PUBLIC)?;
+            key
+        } else {
+            let pem = fs::read_to_string(&key_file);
+            let pem = pem.map_err(|source| CertsError::File { file: key_file.clone(), source })?;
+            KeyPair::from_pem(&pem).map_err(sign)?
+        };
+        // The issuer's name follows from the cluster's name, as at the authority's creation.
+        let issuer = Issuer::new(params, key);
+        let expires = if is_new { u64::MAX } else { expiry_of(&ca) };
+        Ok((Self { cluster: cluster.to_owned(), key_file, issuer, expires }, is_new))
+    }
+
+    /// A certificate and its key, both PEM.
+    fn certify(&self, node: NodeId, days: u32) -> Result<(String, String), CertsError> {
+        let name = TlsFiles::node_name(&self.cluster, node)?;
+        let uses = vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
+        self.sign(&node.to_string(), vec![name], uses, days)
+    }
+
+    /// The same, for the names that clients use. Nodes do not accept it as a certificate of a node.
+    fn certify_for_clients(
+        &self,
+        names: &[String],
+        days: u32,
+    ) -> Result<(String, String), CertsError> {
+        self.sign("clients", names.to_vec(), vec![ExtendedKeyUsagePurpose::ServerAuth], days)
+    }
+
+    fn sign(
+        &self,
+        common: &str,
+        names: Vec<String>,
+        uses: Vec<ExtendedKeyUsagePurpose>,
+        days: u32,
+    ) -> Result<(String, String), CertsError> {
+        let sign = |source| CertsError::Sign { key: self.key_file.clone(), source };
+        let mut params = CertificateParams::new(names).map_err(sign)?;
+        params.distinguished_name = named(common, &self.cluster);
+        params.is_ca = IsCa::ExplicitNoCa;
+        params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
+        params.extended_key_usages = uses;
+        params.use_authority_key_identifier_extension = true;
+        valid_for(&mut params, days.into());
+        let expires = i64::try_from(self.expires).ok();
+        let expires = expires.and_then(|it| OffsetDateTime::from_unix_timestamp(it).ok());
+        params.not_after = expires.map_or(params.not_after, |it| it.min(params.not_after));
+        let key = KeyPair::generate().map_err(sign)?;
+        let certificate = params.signed_by(&key, &self.issuer).map_err(sign)?;
+        Ok((certificate.pem(), key.serialize_pem()))
+    }
+}
+
+/// When a certificate expires, in seconds since 1970; never, if it does not tell.
+fn expiry_of(file: &Path) -> u64 {
+    let certificate = CertificateDer::from_pem_file(file).ok();
+    certificate.and_then(|it| validity_of(&it)).map_or(u64::MAX, |validity| validity.until)
+}
+
+fn authority_of(cluster: &str) -> CertificateParams {
+    let mut params = CertificateParams::default();
+    params.distinguished_name = named("raft nodes", cluster);
+    params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
+    params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
+    valid_for(&mut params, AUTHORITY_DAYS);
+    params
+}
+
+fn named(common: &str, cluster: &str) -> rcgen::DistinguishedName {
+    let mut name = rcgen::DistinguishedName::new();
+    name.push(DnType::OrganizationName, cluster);
+    name.push(DnType::CommonName, common);
+    name
+}
+
+fn valid_for(params: &mut CertificateParams, days: u64) {
+    let since_1970 = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    let now = rcgen::date_time_ymd(1970, 1, 1) + since_1970;
+    params.not_before = now - CLOCKS_BEHIND;
+    params.not_after = now + Duration::from_secs(days * 24 * 60 * 60);
+}
+
+/// File modes: only the owner may read keys; everybody may read certificates.
+const PRIVATE: u32 = 0o600;
+const PUBLIC: u32 = 0o644;
+
+/// New files, kept beside their final places until all are valid. Dropping this removes them.
+#[derive(Default)]
+struct Drafts(Vec<PathBuf>);
+
+fn draft(path: &Path) -> PathBuf {
+    let mut name = path.as_os_str().to_owned();
+    name.push(".new");
+    name.into()
+}
+
+impl Drafts {
+    fn write(&mut self, path: &Path, content: &str, mode: u32) -> Result<(), CertsError> {
+        let file = draft(path);
+        let _ = fs::remove_file(&file); // Left by an interrupted run, with any permissions.
+        let mut options = OpenOptions::new();
+        let opened = options.write(true).create_new(true).mode(mode).open(&file);
+        let written = opened.and_then(|mut opened| {
+            self.0.push(path.to_owned());
+            opened.write_all(content.as_bytes())?;
+            opened.sync_all()
+        });
+        written.map_err(|source| CertsError::File { file, source })
+    }
+
+    fn publish(&mut self) -> Result<(), CertsError> {
+        for path in &self.0 {
+            fs::rename(draft(path), path)
+                .map_err(|source| CertsError::File { file: path.clone(), source })?;
+        }
+        self.0.clear();
+        Ok(())
+    }
+}
+
+impl Drop for Drafts {
+    fn drop(&mut self) {
+        for path in &self.0 {
+            let _ = fs::remove_file(draft(path));
+        }
+    }
+}
+
+/// Creates the certificates and returns instructions for using them.
+pub fn run(args: &CertsArgs) -> Result<String, CertsError> {
+    let is_new = make(args)?;
+    let CertsArgs { out, cluster, days, .. } = args;
+    let (ca, ca_key) = (ca(out), ca_key(out));
+    let (ca, ca_key) = (ca.display(), ca_key.display());
+    let mut words = match is_new {
+        true => format!("{ca} is the new authority of the cluster {cluster:?}."),
+        false => format!("{ca} already existed, and has signed the certificates."),
+    };
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
+    let left = expiry_of(&self::ca(out)).saturating_sub(now) / (24 * 60 * 60);
+    let valid = match left < u64::from(*days) && !is_new {
+        true => format!("{left} days, like the authority: make a new one in time"),
+        false => format!("{days} days"),
+    };
+    words.push_str(&format!(
+        "\nAnyone with {ca_key} can act as any node: don't copy it to the nodes. Valid for \
+         {valid}:\n"
+    ));
+    for &node in args.nodes.iter().collect::<BTreeSet<_>>() {
+        let TlsFiles { ca, certificate, key } = files(out, node);
+        words.push_str(&format!(
+            "\nleaderboard node --id {} --cluster {cluster} … \\\n    --tls-ca {} --tls-cert {} --tls-key {}\n",
+            node.get(),
+            ca.display(),
+            certificate.display(),
+            key.display()
+        ));
+    }
+    if !args.http.is_empty() {
+        let CertificateFiles { certificate, key } = http_files(out);
+        words.push_str(&format!(
+            "\nleaderboard balancer … \\\n    --http-tls-cert {} --http-tls-key {}\nleaderboard status --endpoints \
+             https://{host}:… --ca {ca}\ncurl --cacert {ca} https://{host}:…\n",
+            certificate.display(),
+            key.display(),
+            host = args.http[0]
+        ));
+    }
+    Ok(words)
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,230 @@
+//! Commands in the log, decoded for people and for programs.
+
+use leaderboard_app_state::board::Submission;
+use leaderboard_app_state::encoding::codec::DecodeError;
+use leaderboard_app_state::log::change::{Change, Presence};
+use leaderboard_app_state::log::command::{self, AddVote, Command};
+use leaderboard_app_state::log::trim::TrimKeys;
+use leaderboard_app_state::rules::Rules;
+use serde::Serialize;
+
+use super::text;
+use crate::output::table::time;
+
+/// How many bytes of a command that cannot be read are shown to people.
+const UNKNOWN_BYTES_SHOWN: usize = 16;
+/// How many scores of a command are shown to people.
+const SCORES_SHOWN: usize = 3;
+
+/// A command in one line: its kind, what it is about, and its key.
+pub(super) fn line(bytes: &[u8]) -> String {
+    match CommandField::of(bytes) {
+        Ok(command) => command.line(),
+        Err(error) => {
+            let shown = &bytes[..bytes.len().min(UNKNOWN_BYTES_SHOWN)];
+            let more = if shown.len() < bytes.len() { "…" } else { "" };
+            let length = text::count(bytes.len() as u64, "byte");
+            format!("0x{}{more} ({length}: {error})", text::hex(shown))
+        }
+    }
+}
+
+/// A command with its fields.
+#[derive(Serialize)]
+#[serde(tag = "kind", rename_all = "snake_case")]
+pub(super) enum CommandField {
+    AddVote {
+        board: String,
+        player: String,
+        delta: i64,
+        key: Option<String>,
+    },
+    Submit {
+        board: String,
+        season: Option<String>,
+        scores: Vec<ScoreField>,
+        key: Option<String>,
+    },
+    SetBoard {
+        board: String,
+        /// Whether the board must exist or must not; `None` if both will do.
+        exists: Option<bool>,
+        /// The rules that a new board would have.
+        rules: Box<Rules>,
+        key: Option<String>,
+    },
+    DeleteBoard {
+        board: String,
+        key: Option<String>,
+    },
+    RemovePlayer {
+        board: Option<String>,
+        player: String,
+        key: Option<String>,
+    },
+    Turn,
+    TrimKeys {
+        through: u64,
+        count: u64,
+    },
+    Compare {
+        index: Option<u64>,
+        digest: Option<String>,
+    },
+    SetTime {
+        now_ms: u64,
+        back: bool,
+    },
+    SetScore {
+        board: String,
+        season: Option<String>,
+        #[serde(flatten)]
+        score: ScoreField,
+        key: Option<String>,
+    },
+    RenamePlayer {
+        player: String,
+        to: String,
+        key: Option<String>,
+    },
+    RemoveFromSeason {
+        board: String,
+        season: String,
+        player: String,
+        key: Option<String>,
+    },
+}
+
+#[derive(Serialize)]
+pub(super) struct ScoreField {
+    player: String,
+    score: i64,
+    metadata: Option<String>,
+}
+
+impl CommandField {
+    pub(super) fn of(bytes: &[u8]) -> Result<Self, DecodeError> {
+        if let Some(TrimKeys { through, count }) = TrimKeys::decode(bytes).transpose()? {
+            return Ok(Self::TrimKeys { through: through.0, count });
+        }
+        if command::is_vote(bytes) {
+            let Command::AddVote(AddVote { board, player, delta, idempotency }) =
+                Command::decode(bytes)?;
+            return Ok(Self::AddVote {
+                board: board.as_str().to_owned(),
+                player: player.as_str().to_owned(),
+                delta: delta.get(),
+                key: idempotency.map(|it| it.key.as_str().to_owned()),
+            });
+        }
+        let (asked, change) = Change::decode(bytes)?;
+        let key = asked.map(|asked| asked.key.to_owned());
+        Ok(match change {
+            Change::Submit { board, season, scores } => Self::Submit {
+                board: board.to_owned(),
+                season: season.map(str::to_owned),
+                scores: scores.into_iter().map(ScoreField::from).collect(),
+                key,
+            },
+            Change::SetBoard { board, presence, rules } => Self::SetBoard {
+                board: board.to_owned(),
+                exists: match presence {
+                    Presence::Present => Some(true),
+                    Presence::Either => None,
+                    Presence::Absent => Some(false),
+                },
+                rules: Box::new(rules.applied_to(&Rules::default())),
+                key,
+            },
+            Change::DeleteBoard { board } => Self::DeleteBoard { board: board.to_owned(), key },
+            Change::RemovePlayer { board, player } => Self::RemovePlayer {
+                board: board.map(str::to_owned),
+                player: player.to_owned(),
+                key,
+            },
+            Change::Turn => Self::Turn,
+            Change::Compare { before } => Self::Compare {
+                index: before.map(|mark| mark.index.0),
+                digest: before.map(|mark| mark.digest.to_string()),
+            },
+            Change::SetTime { now, back } => Self::SetTime { now_ms: now.0, back },
+            Change::SetScore { board, season, score } => Self::SetScore {
+                board: board.to_owned(),
+                season: season.map(str::to_owned),
+                score: score.into(),
+                key,
+            },
+            Change::RenamePlayer { player, to } => {
+                Self::RenamePlayer { player: player.to_owned(), to: to.to_owned(), key }
+            }
+            Change::RemoveFromSeason { board, season, player } => Self::RemoveFromSeason {
+                board: board.to_owned(),
+                season: season.to_owned(),
+                player: player.to_owned(),
+                key,
+            },
+        })
+    }
+
+    fn line(&self) -> String {
+        let (what, key) = match self {
+            Self::AddVote { board, player, delta, key } => {
+                let (board, player) = (text::word(board), text::word(player));
+                (format!("add_vote {board} {player} {delta:+}"), key)
+            }
+            Self::Submit { board, season, scores, key } => {
+                let shown = scores.iter().take(SCORES_SHOWN);
+                let shown: Vec<String> =
+                    shown.map(|it| format!("{} {}", text::word(&it.player), it.score)).collect();
+                let more = match scores.len().saturating_sub(SCORES_SHOWN) {
+                    0 => String::new(),
+                    more => format!(" and {more} more"),
+                };
+                let (board, season) = (text::word(board), in_season(season.as_deref()));
+                (format!("submit {board} {}{more}{season}", shown.join(", ")), key)
+            }
+            Self::SetBoard { board, key, .. } => (format!("set_board {}", text::word(board)), key),
+            Self::DeleteBoard { board, key } => {
+                (format!("delete_board {}", text::word(board)), key)
+            }
+            Self::RemovePlayer { board, player, key } => {
+                let board = board.as_deref().map_or("(all boards)".to_owned(), text::word);
+                (format!("remove_player {board} {}", text::word(player)), key)
+            }
+            Self::Turn => ("turn seasons".to_owned(), &None),
+            Self::TrimKeys { through, .. } => (format!("trim keys through {through}"), &None),
+            Self::Compare { index, .. } => {
+                let place = index.map_or("from now on".to_owned(), |index| format!("at {index}"));
+                (format!("compare states {place}"), &None)
+            }
+            Self::SetTime { now_ms, back } => {
+                let back = if *back { " back" } else { "" };
+                (format!("set the time{back} to {}", time(*now_ms)), &None)
+            }
+            Self::SetScore { board, season, score: ScoreField { player, score, .. }, key } => {
+                let (board, season) = (text::word(board), in_season(season.as_deref()));
+                (format!("set_score {board} {} {score}{season}", text::word(player)), key)
+            }
+            Self::RenamePlayer { player, to, key } => {
+                (format!("rename_player {} to {}", text::word(player), text::word(to)), key)
+            }
+            Self::RemoveFromSeason { board, season, player, key } => {
+                let (board, season) = (text::word(board), in_season(Some(season)));
+                (format!("remove_player {board} {}{season}", text::word(player)), key)
+            }
+        };
+        let key = key.as_deref().map(|key| format!("  key={}", text::word(key)));
+        format!("{what}{}", key.unwrap_or_default())
+    }
+}
+
+fn in_season(season: Option<&str>) -> String {
+    season.map(|season| format!("  season={}", text::word(season))).unwrap_or_default()
+}
+
+impl From<Submission<'_>> for ScoreField {
+    fn from(Submission { player, score, metadata }: Submission<'_>) -> Self {
+        let metadata = metadata.map(str::to_owned);
+        Self { player: player.to_owned(), score: score.get(), metadata }
+    }
+}

@@ -1,0 +1,48 @@
+//! Parsers of the options that name the members of a cluster.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+
+use http::uri::Authority;
+use raft_grpc::NodeId;
+
+/// The members that `option` lists, if it names none twice.
+pub fn members(
+    option: &str,
+    list: Vec<(NodeId, String)>,
+) -> Result<BTreeMap<NodeId, String>, String> {
+    let mut members = BTreeMap::new();
+    for (id, address) in list {
+        if members.insert(id, address).is_some() {
+            return Err(format!("{option} names node {} twice", id.get()));
+        }
+    }
+    Ok(members)
+}
+
+/// Parses the id of a node.
+pub fn node_id(text: &str) -> Result<NodeId, String> {
+    let id = text.parse().ok().and_then(NodeId::new);
+    id.ok_or_else(|| "a node's id is a whole number from 1".to_owned())
+}
+
+/// Checks the address of a node that others connect to.
+pub fn reachable(text: &str) -> Result<String, String> {
+    let is_name = |name: Authority| {
+        !name.host().is_empty() && !text.contains('@') && name.port_u16().is_some()
+    };
+    let is_address = text.parse::<SocketAddr>().is_ok() || text.parse().is_ok_and(is_name);
+    is_address.then(|| text.to_owned()).ok_or_else(|| HOST_PORT.to_owned())
+}
+
+/// The message for a wrong address.
+pub const HOST_PORT: &str = "an address is HOST:PORT, as in 127.0.0.1:8081 or [::1]:8081";
+
+/// Parses `ID=HOST:PORT`.
+pub fn member(text: &str) -> Result<(NodeId, String), String> {
+    let (id, address) = text
+        .trim()
+        .split_once('=')
+        .ok_or_else(|| "a member is ID=HOST:PORT, as in 1=127.0.0.1:7081".to_owned())?;
+    Ok((node_id(id)?, reachable(address)?))
+}

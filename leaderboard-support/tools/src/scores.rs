@@ -1,0 +1,9 @@
+//! Commands for boards, players and scores.
+
+pub(crate) mod bench;
+pub(crate) mod boards;
+pub(crate) mod export;
+pub(crate) mod import;
+pub(crate) mod players;
+pub(crate) mod submit;
+pub(crate) mod watch;

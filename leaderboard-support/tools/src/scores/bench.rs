@@ -1,0 +1,296 @@
+//! `leaderboard bench`: measures a cluster's throughput, and checks that every score counts.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::{Duration, Instant};
+
+use clap::Args;
+use hdrhistogram::Histogram;
+use http::{Method, StatusCode};
+use serde_json::json;
+use tokio::task::JoinSet;
+use tokio::time::{sleep, sleep_until};
+
+use super::submit::{Row, new_key, read};
+use crate::client::Client;
+use crate::client::addresses::Policy;
+use crate::client::args::EndpointArgs;
+use crate::client::request_error::RequestError;
+use crate::exit::{FAILED, Failure};
+use crate::output::progress::of_seconds;
+use crate::output::table::table;
+use crate::output::{Output, progress, say};
+
+pub(crate) const BENCH_HELP: &str = "\
+Adds scores of 1 for 1,000 players on a temporary board, then checks that every
+acknowledged score counts exactly once, and deletes the board. Without --rate, each
+connection sends its next request when the last one is answered. With --rate, requests
+are sent on schedule, and time spent waiting for a connection counts as latency.
+
+The requests go to the first of --endpoints that answers, preferably a balancer. The
+benchmark uses processors too: run it on another machine to measure the cluster alone.
+
+Examples:
+  leaderboard bench
+  leaderboard bench --connections 1 --seconds 5
+  leaderboard bench --rate 2000 --reads 90 --endpoints 10.0.0.1:8080
+
+Exit codes: 0 every acknowledged score was counted once; 1 a score was lost or counted
+twice, or no request was answered; 2 bad usage.";
+
+/// Number of players with scores. One answer contains all of them.
+const PLAYERS: u64 = 1000;
+
+/// Options of `leaderboard bench`.
+#[derive(Clone, Debug, Args)]
+pub(crate) struct BenchArgs {
+    /// Number of concurrent connections
+    #[arg(short, long, value_name = "N", default_value = "64", value_parser = clap::value_parser!(u64).range(1..=10_000))]
+    connections: u64,
+    /// Duration in seconds
+    #[arg(short, long, value_name = "S", default_value = "10", value_parser = clap::value_parser!(u64).range(1..=3600))]
+    seconds: u64,
+    /// Requests per second over all connections [default: as many as possible]
+    #[arg(short, long, value_name = "R", value_parser = clap::value_parser!(u64).range(1..=1_000_000))]
+    rate: Option<u64>,
+    /// Percentage of requests that read a player's rank instead of adding a score
+    #[arg(long, value_name = "PERCENT", default_value = "0", value_parser = clap::value_parser!(u64).range(0..=100))]
+    reads: u64,
+    /// Output format
+    #[arg(short, long, value_name = "FORMAT", default_value = "text")]
+    output: Output,
+    #[command(flatten)]
+    endpoints: EndpointArgs,
+}
+
+/// The results of one kind of request.
+struct Seen {
+    /// In microseconds.
+    answered: Histogram<u64>,
+    failed: u64,
+    /// Why the last one failed.
+    why: Option<String>,
+}
+
+impl Default for Seen {
+    fn default() -> Self {
+        // Three digits for any time up to an hour.
+        let answered = Histogram::new_with_max(3_600_000_000, 3).expect("these bounds are valid");
+        Self { answered, failed: 0, why: None }
+    }
+}
+
+impl Seen {
+    fn add(&mut self, other: &Self) {
+        self.answered.add(&other.answered).expect("both have the same bounds");
+        self.failed += other.failed;
+        self.why = self.why.take().or_else(|| other.why.clone());
+    }
+
+    /// The time in milliseconds within which this part of the requests was answered.
+    fn quantile(&self, part: f64) -> f64 {
+        self.answered.value_at_quantile(part) as f64 / 1e3
+    }
+}
+
+/// A board that exists only for this benchmark.
+struct Arena {
+    client: Client,
+    board: String,
+}
+
+pub(crate) async fn bench(args: &BenchArgs) -> Result<(), Failure> {
+    let client = args.endpoints.client()?;
+    let board = format!("bench-{}", &new_key()[..12]);
+    let path = format!("/v1/boards/{board}");
+    let rules = json!({ "operator": "sum" });
+    client.ask(&Method::PUT, &path, Some(&rules), Some(&new_key())).await?;
+    let connections = usize::try_from(args.connections).expect("at most 10,000");
+    let arena = Arc::new(Arena { client: client.keeping(connections), board });
+    let measured = tokio::select! {
+        measured = run(args, &arena) => Some(measured),
+        _ = tokio::signal::ctrl_c() => None,
+    };
+    let found = match measured {
+        Some(measured) => arena.total().await.map(|total| (measured, total)),
+        None => Err(Failure { exit_code: FAILED, message: "interrupted".to_owned() }),
+    };
+    // Deletes the board before printing, because a closed output ends the program.
+    if let Err(failure) = client.ask(&Method::DELETE, &path, None, Some(&new_key())).await {
+        progress(&format!("the board {} is still there: {}", arena.board, failure.message));
+    }
+    let ((took, writes, reads), total) = found?;
+    tell(args, &client, total, took, &writes, &reads)
+}
+
+async fn run(args: &BenchArgs, arena: &Arc<Arena>) -> (Duration, Seen, Seen) {
+    let begin = Instant::now();
+    let answers = Arc::new(AtomicU64::new(0));
+    let mut asking = JoinSet::new();
+    for number in 0..args.connections {
+        let (args, arena, answers) = (args.clone(), Arc::clone(arena), Arc::clone(&answers));
+        asking.spawn(
+            async move { one_after_the_other(&args, &arena, number, begin, &answers).await },
+        );
+    }
+    let showing = tokio::spawn(show_progress(args.seconds, answers));
+    let (mut writes, mut reads) = (Seen::default(), Seen::default());
+    while let Some(seen) = asking.join_next().await {
+        let (its_writes, its_reads) = seen.expect("it does not panic, and nobody stops it");
+        writes.add(&its_writes);
+        reads.add(&its_reads);
+    }
+    let took = begin.elapsed();
+    showing.abort();
+    // Waits until the progress bar is gone.
+    let _ = showing.await;
+    (took, writes, reads)
+}
+
+/// Sends the requests of one connection.
+async fn one_after_the_other(
+    args: &BenchArgs,
+    arena: &Arena,
+    number: u64,
+    begin: Instant,
+    answers: &AtomicU64,
+) -> (Seen, Seen) {
+    let (mut writes, mut reads) = (Seen::default(), Seen::default());
+    let end = begin + Duration::from_secs(args.seconds);
+    for turn in 0.. {
+        // Requests are numbered over all connections in turn.
+        let request = turn * args.connections + number;
+        let due =
+            args.rate.map(|rate| begin + Duration::from_secs_f64(request as f64 / rate as f64));
+        if due.unwrap_or_else(Instant::now) >= end {
+            break;
+        }
+        if let Some(due) = due {
+            sleep_until(due.into()).await;
+        }
+        let asked = due.unwrap_or_else(Instant::now);
+        let is_read = request.wrapping_mul(37) % 100 < args.reads;
+        let seen = if is_read { &mut reads } else { &mut writes };
+        match arena.ask(request, is_read).await {
+            Ok(()) => {
+                answers.fetch_add(1, Ordering::Relaxed);
+                let micros = u64::try_from(asked.elapsed().as_micros()).unwrap_or(u64::MAX);
+                seen.answered.saturating_record(micros);
+            }
+            Err(why) => {
+                seen.failed += 1;
+                seen.why = Some(why);
+                // A pause, so that a quick refusal does not cause a busy loop.
+                sleep(Duration::from_millis(5)).await;
+            }
+        }
+    }
+    (writes, reads)
+}
+
+impl Arena {
+    async fn ask(&self, request: u64, is_read: bool) -> Result<(), String> {
+        let Self { client, board } = self;
+        let player = format!("player-{:09}", request.wrapping_mul(7919) % PLAYERS);
+        let (method, path, body) = if is_read {
+            (Method::GET, format!("/v1/boards/{board}/players/{player}"), None)
+        } else {
+            let body = json!({ "player": player, "score": 1 });
+            (Method::POST, format!("/v1/boards/{board}/scores"), Some(body))
+        };
+        // The first address is usually a balancer. The others are used if it cannot be reached.
+        let asked = client.in_turn(Policy::Once, |endpoint, limit| {
+            client.ask_at(endpoint, &method, &path, body.as_ref(), None, limit)
+        });
+        match asked.await {
+            // The player has no score yet.
+            Err(RequestError::Refused(refusal))
+                if is_read && refusal.status == StatusCode::NOT_FOUND =>
+            {
+                Ok(())
+            }
+            asked => asked.map(drop).map_err(RequestError::why),
+        }
+    }
+
+    /// The sum of all players' scores.
+    async fn total(&self) -> Result<i64, Failure> {
+        let path = format!("/v1/boards/{}/top?n={PLAYERS}", self.board);
+        let mut said = self.client.ask(&Method::GET, &path, None, None).await?;
+        let rows: Vec<Row> = read(said["rows"].take())?;
+        Ok(rows.iter().map(|row| row.score).sum())
+    }
+}
+
+fn tell(
+    args: &BenchArgs,
+    client: &Client,
+    total: i64,
+    took: Duration,
+    writes: &Seen,
+    reads: &Seen,
+) -> Result<(), Failure> {
+    let total = u64::try_from(total).unwrap_or_default();
+    let acknowledged = writes.answered.len();
+    // A failed write may have counted or not.
+    let is_right = (acknowledged..=acknowledged + writes.failed).contains(&total);
+    let kinds = [("writes", writes), ("reads", reads)];
+    let kinds = kinds.into_iter().filter(|(_, seen)| seen.answered.len() + seen.failed > 0);
+    let per_second = |seen: &Seen| seen.answered.len() as f64 / took.as_secs_f64();
+    if args.output == Output::Json {
+        let kinds = kinds.map(|(kind, seen)| {
+            let object = json!({
+                "per_second": per_second(seen), "answered": seen.answered.len(), "failed": seen.failed,
+                "p50_ms": seen.quantile(0.5), "p99_ms": seen.quantile(0.99),
+                "p999_ms": seen.quantile(0.999), "longest_ms": seen.quantile(1.0),
+            });
+            (kind.to_owned(), object)
+        });
+        let mut told = serde_json::Value::Object(kinds.collect());
+        told["seconds"] = json!(took.as_secs_f64());
+        told["acknowledged"] = json!(acknowledged);
+        told["on_the_board"] = json!(total);
+        say(&told.to_string());
+    } else {
+        let rows = kinds.map(|(kind, seen)| {
+            let times =
+                [0.5, 0.99, 0.999, 1.0].map(|part| format!("{:.1} ms", seen.quantile(part)));
+            let [p50, p99, p999, longest] = times;
+            let rate = format!("{:.0}", per_second(seen));
+            vec![kind.to_owned(), rate, p50, p99, p999, longest, seen.failed.to_string()]
+        });
+        let head = ["", "PER SECOND", "P50", "P99", "P99.9", "LONGEST", "FAILED"];
+        say(&table(&head, &rows.collect::<Vec<_>>()));
+        let more = match total.saturating_sub(acknowledged) {
+            0 => String::new(),
+            more => format!(" ({more} of those that failed have counted)"),
+        };
+        say(&format!("\n{acknowledged} scores acknowledged, {total} on the board{more}"));
+    }
+    if let Some(why) = writes.why.as_ref().or(reads.why.as_ref()) {
+        progress(&format!("why the last of those failed: {why}"));
+    }
+    let failed = |message: String| Err(Failure { exit_code: FAILED, message });
+    if !is_right {
+        return failed(format!("{total} on the board is not what was acknowledged"));
+    }
+    if acknowledged + reads.answered.len() == 0 {
+        return Err(
+            RequestError::NotSent(writes.why.clone().unwrap_or_default()).tell(client.guessing)
+        );
+    }
+    Ok(())
+}
+
+/// Shows the progress each second.
+async fn show_progress(seconds: u64, answers: Arc<AtomicU64>) {
+    let bar = of_seconds(seconds);
+    let mut before = 0;
+    for _ in 0..seconds {
+        sleep(Duration::from_secs(1)).await;
+        let now = answers.load(Ordering::Relaxed);
+        bar.set_message(format!("{} answers a second", now - before));
+        bar.inc(1);
+        before = now;
+    }
+}

@@ -1,0 +1,95 @@
+//! `leaderboard export`: writes a ranking to a file.
+
+use std::fs::File;
+use std::path::{Path, PathBuf};
+
+use clap::{Args, ValueEnum as _};
+use leaderboard_app_score_files::{Format, Hints, Reader};
+
+use super::submit::{encoded, name};
+use crate::client::args::EndpointArgs;
+use crate::client::download::{ORDINARY, download, pour};
+use crate::exit::{BAD_USAGE, FAILED, Failure};
+
+pub(crate) const EXPORT_HELP: &str = "\
+The file has all players at one moment, best first, also while scores come in.
+`leaderboard import` reads it again: the same players, scores and metadata, and the
+same order among equal scores.
+
+Examples:
+  leaderboard export race race.csv
+  leaderboard export race spring.json --season spring
+  leaderboard export race | head -11";
+
+/// Options of `leaderboard export`.
+#[derive(Clone, Debug, Args)]
+pub(crate) struct ExportArgs {
+    /// The board
+    #[arg(value_name = "BOARD", value_parser = name)]
+    board: String,
+    /// File to create; it must not exist yet. `-` is standard output
+    #[arg(value_name = "FILE", default_value = "-")]
+    file: PathBuf,
+    /// day, week, month, current, or a season's name, also of one that has ended [default: all time]
+    #[arg(long, value_name = "SEASON")]
+    season: Option<String>,
+    /// Format of the file [default: by its extension, else csv]
+    #[arg(long, value_name = "FORMAT")]
+    format: Option<Format>,
+    #[command(flatten)]
+    endpoints: EndpointArgs,
+}
+
+pub(crate) async fn export(args: &ExportArgs) -> Result<(), Failure> {
+    let client = args.endpoints.client()?;
+    let extension = args.file.extension().and_then(|it| it.to_str()).unwrap_or_default();
+    let by_extension = match &*extension.to_lowercase() {
+        "tsv" | "tab" => Format::Tsv,
+        "json" => Format::Json,
+        "jsonl" | "ndjson" => Format::Jsonl,
+        "xlsx" | "xls" | "ods" if args.format.is_none() => {
+            let message = format!(
+                "cannot write {}: choose a name that ends with .csv, which every spreadsheet opens",
+                args.file.display()
+            );
+            return Err(Failure { exit_code: BAD_USAGE, message });
+        }
+        _ => Format::Csv,
+    };
+    let format = args.format.unwrap_or(by_extension);
+    if format == Format::Redis {
+        let message = "--format redis is only for import: use csv, tsv, json or jsonl".to_owned();
+        return Err(Failure { exit_code: BAD_USAGE, message });
+    }
+    let season = args.season.as_deref().map(|season| format!("&season={}", encoded(season)));
+    let path = format!(
+        "/v1/boards/{}/export?format={}{}",
+        encoded(&args.board),
+        format.to_possible_value().expect("none is hidden").get_name(),
+        season.unwrap_or_default(),
+    );
+    let exported = if args.file == Path::new("-") {
+        pour(&client, &path, true).await
+    } else {
+        download(&client, &path, &args.file, ORDINARY, |file| check(file, format)).await
+    };
+    exported.map_err(|request_error| request_error.tell(client.guessing))
+}
+
+/// Reads the file as an import would, and counts the players.
+fn check(file: &Path, format: Format) -> Result<String, Failure> {
+    let failed = |why: String| Failure {
+        exit_code: FAILED,
+        message: format!("the file could not be read again: {why}"),
+    };
+    let opened = File::open(file).map_err(|error| failed(error.to_string()))?;
+    let mut players = 0;
+    if opened.metadata().is_ok_and(|file| file.len() > 0) {
+        let hints = Hints { format: Some(format), ..Hints::default() };
+        for row in Reader::open(opened, hints).map_err(|fault| failed(fault.to_string()))? {
+            row.map_err(|fault| failed(fault.to_string()))?;
+            players += 1;
+        }
+    }
+    Ok(format!("{players} player{}", if players == 1 { "" } else { "s" }))
+}

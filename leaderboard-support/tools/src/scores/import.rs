@@ -1,0 +1,518 @@
+//! `leaderboard import`: submits the scores of a file, each row once.
+//!
+//! The rows go in batches. The idempotency key of a batch is a hash of the board, the file, and all
+//! rows up to the end of the batch, so that a repeated import sends the same keys. The file of `unfinished` says which
+//! batches need not be sent again.
+
+use std::fs::{self, File};
+use std::io::{self, IsTerminal as _, Read};
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use clap::Args;
+use http::Method;
+use indicatif::ProgressBar;
+use leaderboard_app_score_files::{BadRow, DecimalMark, Fault, Format, Hints, Reader, Row, Writer};
+use leaderboard_app_state::log::change::SCORES_MAX;
+use serde::Deserialize;
+use serde_json::json;
+use xxhash_rust::xxh3::{Xxh3, xxh3_128};
+
+use super::submit::{encoded, name, new_key, not_ours, read};
+use crate::client::Client;
+use crate::client::addresses::Policy;
+use crate::client::args::EndpointArgs;
+use crate::client::request_error::RequestError;
+use crate::exit::{BAD_USAGE, FAILED, Failure};
+use crate::output::{progress as tell, progress, say};
+
+mod unfinished;
+use unfinished::{BadRows, Checkpoint, Unfinished, beside, failure};
+
+pub(crate) const IMPORT_HELP: &str = "\
+The file is CSV, TSV, JSON, JSON lines, or what `redis-cli zrange KEY 0 -1 withscores`
+prints, in UTF-8 or UTF-16. Scores count by the rules of the board, in the order of the
+file. Rows that cannot count are listed in FILE.refused.csv; correct them there, and
+import that file.
+
+After an interruption, run the same command again: it continues, and no row counts
+twice.
+
+Examples:
+  leaderboard import race scores.csv
+  leaderboard import race export.csv --encoding windows-1252 --score-column Punkte
+  redis-cli zrevrange race 0 -1 withscores | leaderboard import race -";
+
+/// How long an import waits for a cluster that does not answer.
+const PATIENCE: Duration = Duration::from_secs(60);
+const PAUSE: Duration = Duration::from_millis(200);
+
+/// The end of the name of a list of refused rows.
+const REFUSED: &str = ".refused.csv";
+
+/// Maximum bytes of a batch, unless a single row is longer; a node accepts twice as much.
+const BATCH_BYTES_MAX: usize = 512 << 10;
+
+/// Options of `leaderboard import`.
+#[derive(Clone, Debug, Args)]
+pub(crate) struct ImportArgs {
+    /// The board, which must exist
+    #[arg(value_name = "BOARD", value_parser = name)]
+    board: String,
+    /// The file; `-` is standard input
+    #[arg(value_name = "FILE")]
+    file: PathBuf,
+    /// Format of the file [default: by its content]
+    #[arg(long, value_name = "FORMAT")]
+    format: Option<Format>,
+    /// Encoding of the file, such as windows-1252 or shift_jis [default: UTF-8 or UTF-16]
+    #[arg(long, value_name = "NAME")]
+    encoding: Option<String>,
+    /// The character before a fraction, if 1.234 or 1,234 is in the file
+    #[arg(long, value_name = "MARK")]
+    decimal_mark: Option<DecimalMark>,
+    /// The column with the player: its name, or its number from 1
+    #[arg(long, value_name = "COLUMN")]
+    player_column: Option<String>,
+    /// The column with the score: its name, or its number from 1
+    #[arg(long, value_name = "COLUMN")]
+    score_column: Option<String>,
+    /// Count the scores only while this season is open, such as 2026-W51
+    #[arg(long, value_name = "NAME")]
+    season: Option<String>,
+    /// Begin at this line of the file, whatever an earlier import has done
+    #[arg(long, value_name = "LINE")]
+    from_line: Option<u64>,
+    /// Count the rows again that an earlier import of the same file has brought
+    #[arg(long)]
+    again: bool,
+    #[command(flatten)]
+    endpoints: EndpointArgs,
+}
+
+#[derive(Deserialize)]
+struct Board {
+    /// Older versions do not send it.
+    created_index: Option<u64>,
+}
+
+impl Board {
+    /// The log index at which the board was created. All idempotency keys depend on it, so without
+    /// it, a repeated import would count twice.
+    fn created(&self) -> Result<u64, Failure> {
+        self.created_index.ok_or_else(|| Failure {
+            exit_code: FAILED,
+            message: "the node runs an older version, with which rows could count twice: upgrade \
+                      all nodes first"
+                .to_owned(),
+        })
+    }
+}
+
+#[derive(Deserialize)]
+struct Results {
+    results: Vec<Settled>,
+}
+
+/// The result of a row.
+#[derive(Deserialize)]
+struct Settled {
+    index: Option<u64>,
+    error: Option<Reason>,
+}
+
+#[derive(Deserialize)]
+struct Reason {
+    detail: String,
+}
+
+pub(crate) async fn import(args: &ImportArgs) -> Result<(), Failure> {
+    if args.file.is_dir() {
+        return Err(failure(&args.file, &io::ErrorKind::IsADirectory.into()));
+    }
+    let client = args.endpoints.client()?.keeping(1);
+    let path = format!("/v1/boards/{}", encoded(&args.board));
+    let board: Board = read(client.ask(&Method::GET, &path, None, None).await?)?;
+    let created = board.created()?;
+    let (cluster, _) = client.describe_any().await?;
+    let size = fs::metadata(&args.file).ok().filter(fs::Metadata::is_file).map(|file| file.len());
+    let bar = progress::of_bytes("importing", size);
+    let open = || File::open(&args.file).map_err(|error| failure(&args.file, &error));
+    let input: Box<dyn Read> = if args.file == Path::new("-") {
+        if io::stdin().is_terminal() {
+            tell("reading from the terminal; Ctrl-D ends the input");
+        }
+        Box::new(io::stdin())
+    } else {
+        Box::new(open()?)
+    };
+    // A board that was deleted and created again has none of the rows.
+    let target = json!([args.board, created, args.season]).to_string();
+    let counts_anyway = args.again || args.from_line.is_some();
+    let source = match size {
+        _ if counts_anyway => new_key(),
+        // Another file may begin with the same rows.
+        Some(_) => hash_of(open()?).map_err(|error| failure(&args.file, &error))?,
+        None => String::new(),
+    };
+    let target = format!("{:032x}{source}", xxh3_128(target.as_bytes()));
+    let from_line = args.from_line.unwrap_or_default();
+    let name = if size.is_some() { args.file.clone() } else { PathBuf::from("import") };
+    let mut import = Import {
+        client: &client,
+        path: format!("{path}/scores"),
+        season: args.season.as_deref(),
+        begun: cluster.commit_index,
+        note: size.map(|_| beside(&args.file, ".import")),
+        done: Unfinished { target, from_line, ..Unfinished::default() },
+        counts_anyway,
+        is_continued: false,
+        bad: BadRows::new(beside(&name, REFUSED)),
+        bar,
+    };
+    let hints = Hints {
+        format: args.format,
+        encoding: args.encoding.clone(),
+        decimal_mark: args.decimal_mark,
+        player_column: args.player_column.clone(),
+        score_column: args.score_column.clone(),
+    };
+    let input = import.bar.wrap_read(input);
+    let ended = match import.begin(args.from_line) {
+        Ok(before) => import.run(input, hints, before).await,
+        Err(failure) => Err(failure),
+    };
+    import.bar.finish_and_clear();
+    import.report(ended, &name)
+}
+
+fn hash_of(mut file: File) -> io::Result<String> {
+    let (mut hash, mut piece) = (Xxh3::new(), vec![0; 256 << 10]);
+    loop {
+        match file.read(&mut piece)? {
+            0 => return Ok(format!("{:032x}", hash.digest128())),
+            read => hash.update(&piece[..read]),
+        }
+    }
+}
+
+/// An import that is under way.
+struct Import<'a> {
+    client: &'a Client,
+    path: String,
+    season: Option<&'a str>,
+    /// The log index of the cluster when the command began.
+    begun: u64,
+    /// The file that notes how far it is.
+    note: Option<PathBuf>,
+    done: Unfinished,
+    /// The rows count also if an earlier import has brought them, so the keys are random.
+    counts_anyway: bool,
+    is_continued: bool,
+    bad: BadRows,
+    bar: ProgressBar,
+}
+
+/// Consecutive rows that are submitted together.
+struct Batch {
+    rows: Vec<Row>,
+    json: Vec<u8>,
+    writer: Writer,
+}
+
+impl Batch {
+    fn new() -> Self {
+        let mut json = b"{\"scores\":".to_vec();
+        let writer = Writer::new(Format::Json, true, &mut json);
+        Self { rows: Vec::new(), json, writer }
+    }
+
+    fn push(&mut self, row: Row) {
+        let metadata = row.metadata.as_deref();
+        self.writer.row(&row.player, row.score, metadata, &mut self.json);
+        self.rows.push(row);
+    }
+
+    fn is_full(&self) -> bool {
+        self.rows.len() >= SCORES_MAX || self.json.len() >= BATCH_BYTES_MAX
+    }
+
+    /// The rows, and the request with them.
+    fn end(self, season: Option<&str>) -> (Vec<Row>, Bytes) {
+        let Self { rows, mut json, writer } = self;
+        writer.end(&mut json);
+        if let Some(season) = season {
+            json.extend_from_slice(format!(",\"season\":{}", json!(season)).as_bytes());
+        }
+        json.push(b'}');
+        (rows, json.into())
+    }
+}
+
+impl Checkpoint {
+    /// The place after these rows.
+    fn after(&self, rows: &[Row], request: &Bytes, target: &str) -> Self {
+        let mut hash = Xxh3::new();
+        hash.update(target.as_bytes());
+        hash.update(self.hash.as_bytes());
+        hash.update(request);
+        Self {
+            rows: self.rows + rows.len() as u64,
+            line: rows.last().map_or(self.line, |row| row.line),
+            hash: format!("{:032x}", hash.digest128()),
+        }
+    }
+
+    fn key(&self) -> String {
+        format!("import-{}", self.hash)
+    }
+}
+
+fn changed_file(done: &Checkpoint) -> Failure {
+    let message = format!(
+        "the file or an option has changed since the import was interrupted. The rows up to line {} had \
+         counted, and up to {SCORES_MAX} more may have. Restore what was changed and run the command again, or see which rows \
+         are on the board, and name the first one that is not with --from-line",
+        done.line
+    );
+    Failure { exit_code: FAILED, message }
+}
+
+impl Import<'_> {
+    /// The import that this one continues, if one was interrupted.
+    fn begin(&mut self, from_line: Option<u64>) -> Result<Option<Unfinished>, Failure> {
+        let Some(note) = &self.note else { return Ok(None) };
+        let before = Unfinished::read(note)?;
+        let before = before.filter(|it| from_line.is_none_or(|line| line == it.from_line));
+        match before {
+            Some(before) if before.target.starts_with(&self.done.target[..32]) => {
+                (self.done.target, self.done.from_line) = (before.target.clone(), before.from_line);
+                self.is_continued = true;
+                Ok(Some(before).filter(|before| before.place.rows > 0))
+            }
+            Some(_) => Err(self.other_import()),
+            // Otherwise a repetition would not even know the key of the first batch.
+            None if self.counts_anyway => self.done.write(note).map(|()| None),
+            None => Unfinished::check_place(note).map(|()| None),
+        }
+    }
+
+    /// Submits the rows after those that `before` knows of.
+    async fn run(
+        &mut self,
+        input: impl Read,
+        hints: Hints,
+        mut before: Option<Unfinished>,
+    ) -> Result<(), Failure> {
+        let from_line = self.done.from_line;
+        let fault = |fault: Fault| Failure { exit_code: FAILED, message: fault.to_string() };
+        let mut rows = Reader::open(input, hints).map_err(fault)?;
+        if let Some(line) = rows.guessed_header() {
+            tell(&format!("the rows begin after line {line}: what is above does not count"));
+        }
+        let mut batch = Batch::new();
+        loop {
+            let next = rows.next();
+            let is_over = next.is_none();
+            match next {
+                Some(Ok(row)) if row.line >= from_line => batch.push(row),
+                Some(Err(Fault::Row(row))) if before.is_none() && row.line >= from_line => {
+                    self.bad.add(&row, &mut self.done)?;
+                }
+                Some(Ok(_) | Err(Fault::Row(_))) | None => {}
+                Some(Err(other)) => return Err(fault(other)),
+            }
+            if batch.is_full() || is_over && !batch.rows.is_empty() {
+                let (rows, request) = std::mem::replace(&mut batch, Batch::new()).end(self.season);
+                let place = self.done.place.after(&rows, &request, &self.done.target);
+                match &before {
+                    Some(it) if place.rows < it.place.rows => self.done.place = place,
+                    Some(it) if place == it.place => {
+                        self.check_memory(it).await?;
+                        self.done = it.clone();
+                        before = None;
+                    }
+                    Some(before) => return Err(changed_file(&before.place)),
+                    None => self.submit(&rows, request, place).await?,
+                }
+            }
+            if is_over {
+                return before.map_or(Ok(()), |before| Err(changed_file(&before.place)));
+            }
+        }
+    }
+
+    /// Submits the rows, and notes the results.
+    async fn submit(
+        &mut self,
+        rows: &[Row],
+        request: Bytes,
+        place: Checkpoint,
+    ) -> Result<(), Failure> {
+        if self.note.is_some() {
+            self.check_reading(&place).await?;
+        }
+        let said = self.send(request, &place.key()).await;
+        let said = said.map_err(|request_error| request_error.tell(self.client.guessing))?;
+        let Results { results } = serde_json::from_slice(&said).map_err(|_| not_ours())?;
+        for (row, settled) in rows.iter().zip(results) {
+            if let Some(Reason { detail }) = settled.error {
+                let (line, player, score) = (row.line, row.player.clone(), row.score.to_string());
+                let row =
+                    BadRow { line, player, score, metadata: row.metadata.clone(), why: detail };
+                self.bad.add(&row, &mut self.done)?;
+            } else {
+                self.done.counted += 1;
+                let is_old = settled.index.is_some_and(|index| index <= self.begun);
+                self.done.repeated += u64::from(is_old);
+            }
+        }
+        self.done.place = place;
+        self.note.as_deref().map_or(Ok(()), |note| self.done.write(note))
+    }
+
+    /// Sends a batch until a node has decided it, also through a restart of the cluster.
+    async fn send(&self, request: Bytes, key: &str) -> Result<Bytes, RequestError> {
+        let policy = Policy::UntilAnswered;
+        let begin = Instant::now();
+        let mut is_waiting = false;
+        loop {
+            let sent = self.client.in_turn(policy, |endpoint, limit| {
+                let request = Some(request.clone());
+                self.client.ask_with(endpoint, &Method::POST, &self.path, request, Some(key), limit)
+            });
+            match sent.await {
+                Err(request_error)
+                    if policy.continues_after(&request_error) && begin.elapsed() < PATIENCE =>
+                {
+                    if !std::mem::replace(&mut is_waiting, true) {
+                        let (limit, why) = (PATIENCE.as_secs(), request_error.why());
+                        tell(&format!("waiting up to {limit} s for the cluster: {why}"));
+                    }
+                    tokio::time::sleep(PAUSE).await;
+                }
+                sent => return sent,
+            }
+        }
+    }
+
+    /// Checks that the cluster still knows the last batch that was submitted, so that the next one, which
+    /// may have arrived too, cannot count twice.
+    async fn check_memory(&self, before: &Unfinished) -> Result<(), Failure> {
+        let place = &before.place;
+        if self.is_taken(&place.key(), &place.hash).await? {
+            return Ok(());
+        }
+        let message = format!(
+            "the cluster does not remember this import: it was interrupted too long ago, or this is \
+             another cluster. The rows up to line {} had counted, and up to {SCORES_MAX} more may have. \
+             See which are on the board, and choose where to go on with --from-line; --from-line 1 \
+             imports all",
+            place.line
+        );
+        Err(Failure { exit_code: FAILED, message })
+    }
+
+    /// Checks that no earlier import has read the next batch of the same file in another way, with
+    /// another encoding or column: the batch would have another key, and its rows count again.
+    async fn check_reading(&self, next: &Checkpoint) -> Result<(), Failure> {
+        let Unfinished { target, place, .. } = &self.done;
+        let file = format!("{target}{}", place.rows);
+        let key = format!("import-of-{:032x}", xxh3_128(file.as_bytes()));
+        if !self.is_taken(&key, &next.hash).await? {
+            return Ok(());
+        }
+        if self.is_continued {
+            return Err(changed_file(place));
+        }
+        let message = "the file was imported to this board before, with other options. Rows that counted \
+                       then would count twice. Use the options of before; or --again, if none counted, or \
+                       all should count again";
+        Err(Failure { exit_code: FAILED, message: message.to_owned() })
+    }
+
+    /// Asks under `key`, with a request that contains `name`. True if the key was used for something
+    /// else; otherwise the cluster now remembers this request, which changes nothing: it is for a
+    /// season that does not exist.
+    async fn is_taken(&self, key: &str, name: &str) -> Result<bool, Failure> {
+        let season = format!("no-{name}");
+        let probe = json!({ "scores": [{ "player": "-", "score": 0 }], "season": season });
+        match self.send(probe.to_string().into(), key).await {
+            Err(RequestError::Refused(refusal)) if refusal.code == "idempotency_key_reused" => {
+                Ok(true)
+            }
+            Err(RequestError::Refused(refusal)) if refusal.code == "season_over" => Ok(false),
+            Err(request_error) => Err(request_error.tell(self.client.guessing)),
+            Ok(_) => Err(not_ours()),
+        }
+    }
+
+    fn note_name(&self) -> String {
+        self.note.as_ref().map(|note| note.display().to_string()).unwrap_or_default()
+    }
+
+    fn other_import(&self) -> Failure {
+        let message = format!(
+            "{} is from an unfinished import of this file to another board or season. Finish that \
+             one first, or delete this note to give it up",
+            self.note_name()
+        );
+        Failure { exit_code: BAD_USAGE, message }
+    }
+
+    /// Says what has counted, and what to do about the rest.
+    fn report(&mut self, ended: Result<(), Failure>, file: &Path) -> Result<(), Failure> {
+        let Unfinished { counted, repeated, refused, .. } = self.done;
+        if let Err(Failure { exit_code, message }) = ended {
+            if self.done.place.rows == 0 {
+                self.bad.discard(); // The next attempt reads them again.
+            }
+            let advice = match counted {
+                0 => String::new(),
+                _ => format!("\n{counted} counted so far. Run the command again to continue."),
+            };
+            return Err(Failure { exit_code, message: format!("{message}{advice}") });
+        }
+        let is_list = self.note.is_some() && file.to_string_lossy().ends_with(REFUSED);
+        let renamed = if refused > 0 && is_list { self.bad.replace(file) } else { None };
+        if let Some(note) = &self.note {
+            let _ = fs::remove_file(note);
+        }
+        // After an interruption, they are those that this import had submitted before it.
+        let earlier = if self.is_continued { 0 } else { repeated };
+        let counted = counted - earlier;
+        say(&format!("{}: {counted} counted, {refused} refused", file.display()));
+        if refused > 0 {
+            tell(&format!(
+                "{} lists the refused rows with the reasons: correct them there, and import it",
+                self.bad.path.display()
+            ));
+        }
+        if let Some(renamed) = renamed {
+            tell(&format!("the imported list is now {}", renamed.display()));
+        }
+        if earlier > 0 {
+            tell(&format!(
+                "{earlier} of the rows had counted in an earlier import, and did not count again; \
+                 with --again, they do"
+            ));
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::Value;
+
+    use super::*;
+
+    #[test]
+    fn a_node_that_does_not_say_when_a_board_was_created_is_refused() {
+        let created = |said: Value| read::<Board>(said).unwrap().created();
+        assert_eq!(created(json!({ "board": "race", "created_index": 7 })).ok(), Some(7));
+        let failure = created(json!({ "board": "race" })).unwrap_err();
+        assert!(failure.message.contains("upgrade all nodes first"), "{}", failure.message);
+    }
+}

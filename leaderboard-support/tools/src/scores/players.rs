@@ -1,0 +1,117 @@
+//! `leaderboard players`: corrects scores and names, and removes players.
+
+use clap::{Args, Subcommand};
+use http::Method;
+use serde_json::json;
+
+use super::submit::{ScoreArgs, encoded, name, new_key, receipt};
+use crate::client::args::EndpointArgs;
+use crate::client::view::printable;
+use crate::exit::Failure;
+use crate::output::say;
+
+const SET_HELP: &str = "\
+The board's rules don't matter: the player has exactly this score afterwards. Only one
+ranking changes: that of all time, or with --season that of a season, which may have
+ended.
+
+Examples:
+  leaderboard players set race alice 71250
+  leaderboard players set race alice 71250 --season week
+  leaderboard players set race alice 71250 --season 2026-W51";
+
+const RENAME_HELP: &str = "\
+Scores and places stay, also among equal scores and in seasons that have ended. No
+other player may have the new name.
+
+Example:
+  leaderboard players rename alice alicia";
+
+const REMOVE_HELP: &str = "\
+Without --board, removes the player from all boards and all of their seasons.
+
+Examples:
+  leaderboard players remove alice
+  leaderboard players remove alice --board race
+  leaderboard players remove alice --board race --season current";
+
+/// Options of `leaderboard players`.
+#[derive(Clone, Debug, Args)]
+pub(crate) struct PlayersArgs {
+    #[command(subcommand)]
+    what: PlayersCommand,
+    #[command(flatten)]
+    endpoints: EndpointArgs,
+}
+
+#[derive(Clone, Debug, Subcommand)]
+enum PlayersCommand {
+    /// Set a player's score
+    #[command(after_help = SET_HELP)]
+    Set {
+        #[command(flatten)]
+        new: ScoreArgs,
+        /// day, week, month, current, or a season's name [default: all time]
+        #[arg(long, value_name = "SEASON", value_parser = name)]
+        season: Option<String>,
+    },
+    /// Rename a player on all boards
+    #[command(after_help = RENAME_HELP)]
+    Rename {
+        /// Name of the player
+        #[arg(value_name = "PLAYER", value_parser = name)]
+        player: String,
+        /// The new name
+        #[arg(value_name = "NAME", value_parser = name)]
+        to: String,
+    },
+    /// Remove a player
+    #[command(after_help = REMOVE_HELP)]
+    Remove {
+        /// Name of the player
+        #[arg(value_name = "PLAYER", value_parser = name)]
+        player: String,
+        /// Only from this board
+        #[arg(long, value_name = "BOARD", value_parser = name)]
+        board: Option<String>,
+        /// Only from this season of the board: day, week, month, current, or its name
+        #[arg(long, value_name = "SEASON", value_parser = name, requires = "board")]
+        season: Option<String>,
+    },
+}
+
+pub(crate) async fn players(args: &PlayersArgs) -> Result<(), Failure> {
+    let client = args.endpoints.client()?;
+    let on_board = |board: &str, player: &str, season: &Option<String>| {
+        let season = season.as_deref().map(|season| format!("?season={}", encoded(season)));
+        let (board, player) = (encoded(board), encoded(player));
+        format!("/v1/boards/{board}/players/{player}{}", season.unwrap_or_default())
+    };
+    let everywhere = |player: &str| format!("/v1/players/{}", encoded(player));
+    let (method, path, body) = match &args.what {
+        PlayersCommand::Set { new, season } => {
+            let body = json!({ "score": new.score, "metadata": new.metadata });
+            (Method::PUT, on_board(&new.board, &new.player, season), Some(body))
+        }
+        PlayersCommand::Rename { player, to } => {
+            (Method::PATCH, everywhere(player), Some(json!({ "player": to })))
+        }
+        PlayersCommand::Remove { player, board, season } => match board {
+            Some(board) => (Method::DELETE, on_board(board, player, season), None),
+            None => (Method::DELETE, everywhere(player), None),
+        },
+    };
+    let said = client.ask(&method, &path, body.as_ref(), Some(&new_key())).await?;
+    say(&match &args.what {
+        PlayersCommand::Set { .. } => {
+            // Maybe the name has a mistake.
+            let is_new = said["previous"].is_null();
+            receipt(said)? + if is_new { ", and was not there before" } else { "" }
+        }
+        PlayersCommand::Rename { player, to } => {
+            format!("{} is {} now", printable(player), printable(to))
+        }
+        PlayersCommand::Remove { player, .. } => format!("{} is removed", printable(player)),
+    });
+    Ok(())
+}

@@ -1,0 +1,299 @@
+//! `leaderboard submit`, `top` and `rank`: submits scores and shows rankings.
+
+use clap::Args;
+use http::Method;
+use leaderboard_app_http::integer;
+use leaderboard_app_state::types::{self, Score};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use serde::Deserialize;
+use serde_json::value::RawValue;
+use serde_json::{Value, json};
+
+use crate::client::args::EndpointArgs;
+use crate::client::view::printable;
+use crate::exit::{FAILED, Failure};
+use crate::output::table::table;
+use crate::output::{Output, progress, say};
+
+/// Characters that need no escape in a path segment or a query.
+const PLAIN: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
+
+pub(crate) const SUBMIT_HELP: &str = "\
+The board's rules decide how the score counts: for instance it is added, or replaces
+a lower one. The command returns when a majority of nodes has the score on disk. A
+lost response is retried, and the score still counts once.
+
+Examples:
+  leaderboard submit default alice 10
+  leaderboard submit race bob -- -3
+  leaderboard submit race bob 59140 --metadata '{\"car\":\"red\"}' --season 2026-W51
+
+Exit codes: 0 accepted, 1 not accepted, 2 bad usage.";
+
+pub(crate) const TOP_HELP: &str = "\
+Examples:
+  leaderboard top default
+  leaderboard top race -n 100 --season week -o json | jq -r '.rows[].player'";
+
+pub(crate) const RANK_HELP: &str = "\
+Examples:
+  leaderboard rank default alice
+  leaderboard rank default alice --around 5";
+
+/// The score of a player on a board.
+#[derive(Clone, Debug, Args)]
+pub(crate) struct ScoreArgs {
+    /// The board
+    #[arg(value_name = "BOARD", value_parser = name)]
+    pub(crate) board: String,
+    /// Name of the player
+    #[arg(value_name = "PLAYER", value_parser = name)]
+    pub(crate) player: String,
+    /// A whole number from -9007199254740991 to 9007199254740991
+    #[arg(value_name = "SCORE", value_parser = score, allow_negative_numbers = true)]
+    pub(crate) score: i64,
+    /// JSON to store with the score; the board limits its size
+    #[arg(long, value_name = "JSON", value_parser = metadata)]
+    pub(crate) metadata: Option<Value>,
+}
+
+/// Options of `leaderboard submit`.
+#[derive(Clone, Debug, Args)]
+pub(crate) struct SubmitArgs {
+    #[command(flatten)]
+    new: ScoreArgs,
+    /// Count the score only while this season is open, such as 2026-W51
+    #[arg(long, value_name = "NAME")]
+    season: Option<String>,
+    /// Repeated submissions with the same key count once [default: a new key]
+    #[arg(long, value_name = "KEY")]
+    idempotency_key: Option<String>,
+    /// Output format
+    #[arg(short, long, value_name = "FORMAT", default_value = "text")]
+    output: Output,
+    #[command(flatten)]
+    endpoints: EndpointArgs,
+}
+
+/// Options for the ranking and the output format.
+#[derive(Clone, Debug, Args)]
+pub(crate) struct RankingArgs {
+    /// The board
+    #[arg(value_name = "BOARD", value_parser = name)]
+    pub(crate) board: String,
+    /// day, week, month, current, or a season's name [default: all time]
+    #[arg(long, value_name = "SEASON")]
+    pub(crate) season: Option<String>,
+    /// Output format
+    #[arg(short, long, value_name = "FORMAT", default_value = "text")]
+    pub(crate) output: Output,
+}
+
+/// Options of `leaderboard top` and `leaderboard watch`.
+#[derive(Clone, Debug, Args)]
+pub(crate) struct TopArgs {
+    #[command(flatten)]
+    pub(crate) ranking: RankingArgs,
+    /// Number of players
+    #[arg(short, value_name = "N", default_value = "10", value_parser = clap::value_parser!(u16).range(1..=1000))]
+    pub(crate) n: u16,
+    #[command(flatten)]
+    pub(crate) endpoints: EndpointArgs,
+}
+
+/// Options of `leaderboard rank`.
+#[derive(Clone, Debug, Args)]
+pub(crate) struct RankArgs {
+    #[command(flatten)]
+    ranking: RankingArgs,
+    /// Name of the player
+    #[arg(value_name = "PLAYER", value_parser = name)]
+    player: String,
+    /// Also show this many players above and below
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=100))]
+    around: Option<u8>,
+    #[command(flatten)]
+    endpoints: EndpointArgs,
+}
+
+/// A line of a ranking.
+#[derive(Debug, Deserialize)]
+pub(crate) struct Row {
+    pub(crate) rank: u64,
+    pub(crate) player: String,
+    pub(crate) score: i64,
+}
+
+#[derive(Deserialize)]
+struct Rows {
+    of: u64,
+    rows: Vec<Row>,
+}
+
+#[derive(Deserialize)]
+struct Receipt {
+    player: String,
+    previous: Option<i64>,
+    score: i64,
+    improved: bool,
+    rank: Option<u64>,
+    of: u64,
+}
+
+/// The message about a submitted or corrected score.
+pub(crate) fn receipt(said: Value) -> Result<String, Failure> {
+    let Receipt { player, previous, score, improved, rank, of } = read(said)?;
+    let player = printable(&player);
+    Ok(match (rank, previous) {
+        (None, _) => format!(
+            "{player} is not on the board, which keeps only the {of} best \
+            players"
+        ),
+        (Some(rank), Some(before)) if !improved && before == score => {
+            format!("{player} stays at {score}, rank {rank} of {of}")
+        }
+        (Some(rank), _) => format!("{player} has {score}, rank {rank} of {of}"),
+    })
+}
+
+#[derive(Deserialize)]
+struct PlayerRank {
+    #[serde(flatten)]
+    row: Row,
+    of: u64,
+    percentile: f64,
+}
+
+pub(crate) async fn submit(args: &SubmitArgs) -> Result<(), Failure> {
+    let client = args.endpoints.client()?;
+    let mut body = json!({ "player": args.new.player, "score": args.new.score });
+    if let Some(metadata) = &args.new.metadata {
+        body["metadata"] = metadata.clone();
+    }
+    if let Some(season) = &args.season {
+        body["season"] = json!(season);
+    }
+    let key = args.idempotency_key.clone().unwrap_or_else(new_key);
+    let path = format!("/v1/boards/{}/scores", encoded(&args.new.board));
+    let said = client.ask(&Method::POST, &path, Some(&body), Some(&key)).await?;
+    if args.output == Output::Json {
+        say(&said.to_string());
+        return Ok(());
+    }
+    say(&receipt(said)?);
+    Ok(())
+}
+
+pub(crate) async fn top(args: &TopArgs) -> Result<(), Failure> {
+    let client = args.endpoints.client()?;
+    let path = args.ranking.path(&format!("top?n={}", args.n));
+    let said: Box<RawValue> = client.ask_for(&Method::GET, &path, None, None).await?;
+    args.ranking.show(&said, None)
+}
+
+pub(crate) async fn rank(args: &RankArgs) -> Result<(), Failure> {
+    let client = args.endpoints.client()?;
+    let player = format!("players/{}", encoded(&args.player));
+    if let Some(around) = args.around {
+        let path = args.ranking.path(&format!("{player}/around?above={around}&below={around}"));
+        let said: Box<RawValue> = client.ask_for(&Method::GET, &path, None, None).await?;
+        return args.ranking.show(&said, Some(&args.player));
+    }
+    let said: Box<RawValue> =
+        client.ask_for(&Method::GET, &args.ranking.path(&player), None, None).await?;
+    if args.ranking.output == Output::Json {
+        say(&one_line(&said));
+        return Ok(());
+    }
+    let PlayerRank { row: Row { rank, player, score }, of, percentile } =
+        serde_json::from_str(said.get()).map_err(|_| not_ours())?;
+    let player = printable(&player);
+    say(&format!(
+        "{player} has {score}, rank {rank} of {of}, at least as good as {percentile:.1} % of the \
+         players"
+    ));
+    Ok(())
+}
+
+/// An answer for `--output json`. Stored metadata may be more than a [`Value`] can hold, such as
+/// `1e999`; then it is the text of the node.
+fn one_line(said: &RawValue) -> String {
+    let value = serde_json::from_str::<Value>(said.get());
+    value.map_or_else(|_| said.get().replace(['\r', '\n'], " "), |value| value.to_string())
+}
+
+impl RankingArgs {
+    /// The path of a resource of this ranking.
+    pub(crate) fn path(&self, what: &str) -> String {
+        let joint = if what.contains('?') { '&' } else { '?' };
+        let season = self.season.as_deref().map(|name| format!("{joint}season={}", encoded(name)));
+        format!("/v1/boards/{}/{what}{}", encoded(&self.board), season.unwrap_or_default())
+    }
+
+    fn show(&self, said: &RawValue, marked: Option<&str>) -> Result<(), Failure> {
+        if self.output == Output::Json {
+            say(&one_line(said));
+            return Ok(());
+        }
+        let Rows { of, rows: players } =
+            serde_json::from_str(said.get()).map_err(|_| not_ours())?;
+        if players.is_empty() {
+            progress("nobody has a score yet");
+            return Ok(());
+        }
+        say(&rows(&players, marked));
+        if of > players.len() as u64 {
+            progress(&format!("{} of {of} players", players.len()));
+        }
+        Ok(())
+    }
+}
+
+/// Formats players as a table, and marks one of them.
+pub(crate) fn rows(players: &[Row], marked: Option<&str>) -> String {
+    let widths = players.iter().map(|row| row.score.to_string().len());
+    let width = widths.max().unwrap_or_default().max("SCORE".len());
+    let cells = players.iter().map(|Row { rank, player, score }| {
+        let mark = if marked == Some(player) { " ◀" } else { "" };
+        vec![rank.to_string(), format!("{score:>width$}"), format!("{player}{mark}")]
+    });
+    // Numbers come first: they line up whatever script the names are in.
+    table(&["RANK", &format!("{:>width$}", "SCORE"), "PLAYER"], &cells.collect::<Vec<_>>())
+}
+
+/// A new random idempotency key.
+pub(crate) fn new_key() -> String {
+    let random = match raft_env::is_simulated() {
+        true => Ok((raft_env::random(), raft_env::random())),
+        false => getrandom::u64().and_then(|high| Ok((high, getrandom::u64()?))),
+    };
+    let (high, low) = random.expect("the system has random numbers, or nothing here is safe");
+    format!("{high:016x}{low:016x}")
+}
+
+pub(crate) fn read<T: for<'a> Deserialize<'a>>(said: Value) -> Result<T, Failure> {
+    serde_json::from_value(said).map_err(|_| not_ours())
+}
+
+/// The failure for an answer that no node of ours would give.
+pub(crate) fn not_ours() -> Failure {
+    let message = "the answer is not from a leaderboard: check the address and the version";
+    Failure { exit_code: FAILED, message: message.to_owned() }
+}
+
+pub(crate) fn encoded(text: &str) -> String {
+    utf8_percent_encode(text, PLAIN).to_string()
+}
+
+pub(crate) fn name(text: &str) -> Result<String, String> {
+    types::checked(text).map(str::to_owned).map_err(|error| format!("a name {error}"))
+}
+
+pub(crate) fn score(text: &str) -> Result<i64, String> {
+    let score = integer::whole(text).ok().flatten().and_then(Score::new).map(Score::get);
+    score.ok_or_else(|| "a score is a whole number within ±9007199254740991".to_owned())
+}
+
+pub(crate) fn metadata(text: &str) -> Result<Value, String> {
+    serde_json::from_str(text).map_err(|error| format!("it must be JSON: {error}"))
+}
