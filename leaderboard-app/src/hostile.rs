@@ -2,7 +2,7 @@
 //! (`fuzz/targets/http.rs`) or the random test below chooses the bytes.
 //!
 //! The bytes are the requests of one connection. They go through the parser and the limits of the
-//! servers: once as in a node (`rest/hostile.rs`), once as in the balancer (`balancer/hostile.rs`).
+//! servers: once as in a node (`rest/fuzz.rs`), once as in the balancer (its `fuzz.rs`).
 //! Nothing is proposed or forwarded: only the parsed requests are checked. There is no socket; the
 //! bytes end, and the answers are discarded.
 
@@ -40,7 +40,7 @@ pub fn requests(input: &[u8]) {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build();
     let runtime = runtime.expect("a thread's own runtime needs nothing");
     runtime.block_on(async {
-        serve(input, rest::hostile::answer).await;
+        serve(input, rest::fuzz::answer).await;
         serve(input, leaderboard_app_balancer::fuzz::answer).await;
     });
 }
@@ -55,7 +55,7 @@ where
     let connection = ClientStream::new(wire, HEAD_BYTES_MAX, exchange.clone());
     let service = service_fn(|request| async {
         let response = match exchange.refusal(&request) {
-            Some(refusal) => rest::hostile::refuse(refusal),
+            Some(refusal) => rest::fuzz::refuse(refusal),
             None => answer(request).await,
         };
         Ok::<_, Infallible>(judged(response).await)
@@ -235,7 +235,7 @@ mod tests {
 
     #[test]
     fn a_vote_comes_through() {
-        let seen = || (rest::hostile::votes_read(), leaderboard_app_balancer::fuzz::admitted());
+        let seen = || (rest::fuzz::votes_read(), leaderboard_app_balancer::fuzz::admitted());
         let before = seen();
         let body = r#"{"player":"alice","score":10}"#;
         let head = "POST /add_vote HTTP/1.1\r\nHost: a\r\nContent-Type: application/json\r\n";

@@ -16,12 +16,15 @@
 //! read gets a read index from Raft, waits until this node has applied it, and reads the state.
 
 pub mod cli;
+mod feeds;
 mod files;
 #[cfg(any(test, fuzzing))]
 #[doc(hidden)]
 pub mod hostile;
+mod member_metadata;
 pub mod node;
 mod rest;
+mod tasks;
 
 pub use leaderboard_app_http::threads::Threads;
 pub use leaderboard_app_state::calendar::Window;

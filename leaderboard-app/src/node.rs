@@ -16,21 +16,24 @@ use raft_grpc::{Fatal, NodeConfig, NodeId, NodeTask, RaftHandle, RoleKind, Start
 use tokio::sync::{Semaphore, oneshot, watch};
 use tokio::task::JoinHandle;
 
-use crate::rest::disk_room::DiskRoom;
-use crate::rest::memory::{self, Memory};
-use crate::rest::{self, Api, Rest, Streams, note};
+use crate::feeds::streams::Streams;
+use crate::rest::Rest;
+use crate::rest::support::api::Api;
+use crate::rest::support::memory;
+use crate::rest::support::memory::Memory;
+use crate::tasks::disk_space::DiskRoom;
+use crate::tasks::{divergence, season_clock, summary};
+use crate::{member_metadata, rest};
 
-mod agreement;
 mod args;
 mod handler;
 mod joining;
-mod season_clock;
 
 pub use args::NodeArgs;
 pub(crate) use args::{NODE_HELP, NodeOptions};
 use handler::{ClientHandler, Service};
 
-use crate::rest::erasure::Erasure;
+use crate::tasks::erasure::Erasure;
 
 /// How many boards clients may create, unless [`Protection::boards_max`] is set.
 const BOARDS_MAX: usize = 20_000;
@@ -139,7 +142,7 @@ fn begin_duties(api: &Arc<Api>, data_dir: PathBuf, addresses: joining::Addresses
     let (summing, until) = (Arc::clone(api), stopping());
     tokio::spawn(async move { summing.summaries.run(until).await });
     tokio::spawn(season_clock::run(api.raft.clone(), stopping()));
-    tokio::spawn(agreement::run(api.raft.clone(), agreement::INTERVAL, stopping()));
+    tokio::spawn(divergence::run(api.raft.clone(), divergence::INTERVAL, stopping()));
 }
 
 /// Serves HTTP until a value arrives at `stop`.
@@ -185,16 +188,16 @@ impl Node {
         let guard = Arc::new(Guard::open(&settings.protection, address)?);
         let node = raft.id;
         let given = settings.advertise_http.or_else(|| http_peers.remove(&node));
-        let own = given.or_else(|| note::http_for_others(&raft, address));
+        let own = given.or_else(|| member_metadata::http_for_others(&raft, address));
         // The other nodes need the scheme to connect to this address.
         let own = own.map(|own| match guard.scheme() {
             "https" if !own.contains("://") => format!("https://{own}"),
             _ => own,
         });
         if raft.note.is_empty() {
-            raft.note = own.as_deref().map(note::of_http).unwrap_or_default();
+            raft.note = own.as_deref().map(member_metadata::of_http).unwrap_or_default();
         }
-        raft.note = note::with_commands(&raft.note);
+        raft.note = member_metadata::with_commands(&raft.note);
         let memory = Memory::fit(settings.protection.memory_max, &mut raft);
         let joining = joining::Addresses::of(&raft, own.clone());
         http_peers.extend(own.map(|own| (node, own)));
@@ -226,7 +229,7 @@ impl Node {
             commands: 1.into(),
             cluster_id: OnceLock::new(),
             erasure: Erasure::new(raft.clone(), data_dir.clone()),
-            summaries: rest::summary::Summaries::new(raft.clone()),
+            summaries: summary::Summaries::new(raft.clone()),
         });
         begin_duties(&api, data_dir, joining);
         service.open(Rest::new(Arc::clone(&api), guard), head_timeout, draining);

@@ -1,142 +1,45 @@
 //! The HTTP interface of a node: its requests, responses and refusals.
 //!
-//! This module routes a request, `params` and `request` parse it, and a handler in a module such as
-//! `votes`, `boards` or `cluster` returns a response or a [`Problem`]. All problems are rendered in
-//! one place, on the way out, where the leader is known.
+//! This module has the table from routes to handlers, which are in `boards` and `admin`. A handler
+//! uses `support`, and returns a response or a [`Problem`]. All problems are rendered here, on the
+//! way out, where the leader is known.
 
-use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::sync::atomic::{AtomicU32, Ordering};
-use std::sync::{Arc, OnceLock};
-use std::time::Duration;
+use std::sync::Arc;
 
 use ::metrics::Counter;
-use http::header::{ALLOW, AUTHORIZATION, CACHE_CONTROL, CONTENT_TYPE, X_CONTENT_TYPE_OPTIONS};
+use http::header::{ALLOW, AUTHORIZATION, CACHE_CONTROL, X_CONTENT_TYPE_OPTIONS};
 use http::{HeaderName, HeaderValue, Method, StatusCode};
-use leaderboard_app_http::body::{Body, Request, Response};
+use leaderboard_app_http::body::{Request, Response};
 use leaderboard_app_http::connection::framing::FramingError;
 use leaderboard_app_http::headers::{
-    CONSISTENCY, IDEMPOTENCY_REPLAYED, RAFT_CLUSTER, RAFT_INDEX, RAFT_LEADER, RAFT_NODE, RAFT_TERM,
-    REQUEST_ID,
+    IDEMPOTENCY_REPLAYED, RAFT_CLUSTER, RAFT_LEADER, RAFT_NODE, REQUEST_ID,
 };
 use leaderboard_app_http::protection::{Guard, Scope, preflight_answer};
 use leaderboard_app_http::{request_id, routes};
-use leaderboard_app_state::leaderboard::Leaderboard;
-use raft_grpc::{LogPosition, NodeId, RaftHandle};
-use serde::Serialize;
-use tokio::sync::{Semaphore, watch};
 use tokio::time::Instant;
 use tracing::{Instrument as _, debug, debug_span};
 
-use crate::rest::disk_room::DiskRoom;
-use crate::rest::erasure::Erasure;
-
-mod backup;
+mod admin;
 mod boards;
-mod cluster;
-mod cluster_check;
-mod cursor;
-mod description;
-pub(crate) mod disk_room;
-mod download;
-pub(crate) mod erasure;
-mod events;
-mod freshness;
 #[cfg(any(test, fuzzing))]
-pub(crate) mod hostile;
-mod level;
-pub(crate) mod memory;
-mod metrics;
-mod names;
-pub(crate) mod note;
-mod operations;
-mod page;
-mod params;
-mod path;
-mod problem;
-mod rankings;
-mod reading;
-mod request;
-mod reset_time;
+pub(crate) mod fuzz;
+mod openapi;
 pub(crate) mod starting;
-mod stream;
-pub(crate) mod summary;
-mod tags;
-mod votes;
-mod wiring;
+pub(crate) mod support;
 
-pub(crate) use backup::BACKUPS_MAX;
+pub(crate) use admin::backup::BACKUPS_MAX;
+pub(crate) use admin::events::LISTENERS_MAX;
+use admin::{backup, cluster, events, metrics, operations, reset_time};
 pub(crate) use boards::EXPORTS_MAX;
-pub(crate) use events::LISTENERS_MAX;
-use problem::Problem;
-pub(crate) use stream::Streams;
-use wiring::{Meters, Routes};
+use boards::{rankings, stream, votes};
+use support::api::Api;
+use support::problem::Problem;
+use support::router::{Meters, Routes};
+use support::{cluster_check, page};
 
 /// The formats that a `PATCH` may have (RFC 5789 §3.1).
 const ACCEPT_PATCH: HeaderName = HeaderName::from_static("accept-patch");
-
-/// Room for the headers of an answer, so that their map need not grow.
-const USUAL_HEADERS: usize = 12;
-
-/// The state that all handlers share.
-pub(crate) struct Api {
-    pub(crate) raft: RaftHandle<Leaderboard>,
-    pub(crate) node: NodeId,
-    /// HTTP addresses of members that do not report their own, from this node's configuration.
-    pub(crate) http_peers: BTreeMap<NodeId, String>,
-    /// The maximum number of boards that clients may create.
-    pub(crate) boards_max: usize,
-    /// The time limit of a request that sets none.
-    pub(crate) request_timeout: Duration,
-    /// True when the node begins to stop: it is no longer ready, so balancers stop using it.
-    pub(crate) stopping: watch::Sender<bool>,
-    /// Slots for clients that listen to its events.
-    pub(crate) listeners: Arc<Semaphore>,
-    /// Slots for clients that take backups.
-    pub(crate) backups: Arc<Semaphore>,
-    /// Slots for clients that export boards.
-    pub(crate) exports: Arc<Semaphore>,
-    /// The boards that clients follow.
-    pub(crate) streams: Arc<Streams>,
-    /// The free space on the disk.
-    pub(crate) disk: DiskRoom,
-    /// The bound on memory.
-    pub(crate) memory: memory::Memory,
-    /// The newest version of commands that all members have been seen to know.
-    pub(crate) commands: AtomicU32,
-    /// The id of the cluster as a header, once it is known. It never changes.
-    pub(crate) cluster_id: OnceLock<HeaderValue>,
-    /// Erases removed persons from the disk.
-    pub(crate) erasure: Erasure,
-    pub(crate) summaries: summary::Summaries,
-}
-
-impl Api {
-    fn is_stopping(&self) -> bool {
-        *self.stopping.borrow()
-    }
-
-    fn cluster_id(&self) -> Option<&HeaderValue> {
-        self.cluster_id.get().or_else(|| {
-            let id = cluster::id_text(self.raft.status().cluster_id?.get());
-            Some(self.cluster_id.get_or_init(|| id.try_into().expect("hexadecimal digits")))
-        })
-    }
-
-    /// Whether all members know this version of commands. An older node would stop at the first one.
-    fn all_know(&self, version: u32) -> bool {
-        if self.commands.load(Ordering::Relaxed) >= version {
-            return true;
-        }
-        let (addresses, membership) = (self.raft.addresses(), self.raft.status().raft.membership);
-        let knows = |id| addresses.get(&id).is_some_and(|(_, it)| note::commands(it) >= version);
-        let all = membership.contains(self.node) && membership.nodes().all(knows);
-        if all {
-            self.commands.fetch_max(version, Ordering::Relaxed);
-        }
-        all
-    }
-}
 
 /// The routes, and what all responses have in common.
 pub(crate) struct Rest {
@@ -165,7 +68,7 @@ fn routes() -> Routes {
         .on(&routes::METRICS, metrics::metrics)
         .on(&routes::LIVEZ, cluster::livez)
         .on(&routes::READYZ, cluster::readyz);
-    description::routes(boards::routes(page::routes(routes)))
+    openapi::routes(boards::routes(page::routes(routes)))
 }
 
 impl Rest {
@@ -264,26 +167,4 @@ const TRUNK_SCOPE: Option<Scope> = Some(Scope::Read);
 
 fn replays() -> Counter {
     ::metrics::counter!("idempotent_replays_total")
-}
-
-/// A response with this value as JSON.
-fn json(value: &impl Serialize) -> Response {
-    let bytes = serde_json::to_vec(value).expect("structs of texts and numbers are JSON");
-    let mut response = Response::new(Body::from(bytes));
-    response.headers_mut().reserve(USUAL_HEADERS);
-    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
-    response
-}
-
-/// Sets the headers that name the state of the response: right after the entry at `position`.
-fn reflects(response: &mut Response, position: LogPosition) {
-    let headers = response.headers_mut();
-    headers.insert(RAFT_INDEX, position.index.0.into());
-    headers.insert(RAFT_TERM, position.term.0.into());
-    headers.insert(CONSISTENCY, HeaderValue::from_static("linearizable"));
-}
-
-/// Marks a response that an earlier request with the same key decided.
-fn mark_replayed(response: &mut Response) {
-    response.headers_mut().insert(IDEMPOTENCY_REPLAYED, HeaderValue::from_static("true"));
 }

@@ -24,27 +24,33 @@ use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::json;
 
-use super::freshness::PARAMETER;
-use super::params::Params;
-use super::problem::{Code, Problem};
-use super::reading::Reading;
-use super::wiring::Routes;
-use super::{Api, json, names, path};
+use super::support::api::Api;
+use super::support::params::Params;
+use super::support::problem::{Code, Problem};
+use super::support::read::{PARAMETER, Reading};
+use super::support::response::json;
+use super::support::router::Routes;
+use super::support::{path, write};
 
 mod corrections;
+pub(crate) mod cursor;
 mod distribution;
 mod export;
 mod import;
+pub(crate) mod names;
 mod players;
+mod ranges;
+pub(crate) mod rankings;
 mod rules;
 mod scores;
+pub(crate) mod stream;
 mod view;
-mod windows;
-mod writing;
+pub(crate) mod votes;
 
 pub(crate) use export::EXPORTS_MAX;
 pub(super) use view::describe_season;
-use writing::Writing;
+
+use super::support::write::Writing;
 
 /// Maximum and default number of boards on a page.
 const PAGE_MAX: i64 = 1000;
@@ -62,14 +68,14 @@ pub(super) fn routes(routes: Routes) -> Routes {
         .on(&routes::SUBMIT_SCORES, scores::submit)
         .on(&routes::IMPORT, import::import)
         .on(&routes::EXPORT, export::export)
-        .on(&routes::TOP, windows::top)
-        .on(&routes::RANKS, windows::ranks)
+        .on(&routes::TOP, ranges::top)
+        .on(&routes::RANKS, ranges::ranks)
         .on(&routes::DISTRIBUTION, distribution::distribution)
         .on(&routes::GET_PLAYERS, players::several)
         .on(&routes::GET_PLAYER, players::one)
         .on(&routes::SET_SCORE, corrections::set_score)
         .on(&routes::REMOVE_PLAYER, corrections::remove_from_board)
-        .on(&routes::AROUND, windows::around)
+        .on(&routes::AROUND, ranges::around)
         .on(&routes::RENAME_PLAYER, corrections::rename)
         .on(&routes::REMOVE_PLAYER_EVERYWHERE, corrections::remove_from_all)
 }
@@ -131,10 +137,10 @@ async fn list(api: Arc<Api>, request: Request) -> Result<Response, Problem> {
         let page: Vec<_> = boards.by_ref().take(count).collect();
         let last = page.last().filter(|_| boards.next().is_some());
         let next = last.map(|last| {
-            let cursor = utf8_percent_encode(last.board, windows::PLAIN);
+            let cursor = utf8_percent_encode(last.board, ranges::PLAIN);
             format!("/v1/boards?n={count}&cursor={cursor}{in_link}")
         });
-        let link = next.as_deref().map(windows::link_to);
+        let link = next.as_deref().map(ranges::link_to);
         let mut response = json(&Boards { boards: page, next: Some(next) });
         response.headers_mut().extend(link);
         response
@@ -230,7 +236,7 @@ async fn set_board(
     let change = Change::SetBoard { board: board.as_str(), presence, rules };
     let veto = is_too_many.then(|| {
         let refusal = Refusal::TooManyBoards;
-        writing::Veto { refusal, problem: writing::problem_of(Outcome::Refused(refusal), board) }
+        write::Veto { refusal, problem: write::problem_of(Outcome::Refused(refusal), board) }
     });
     let decided = writing.propose_unless(api, &change, veto).await?;
     let created = decided.only(board, |outcome| match outcome {
@@ -393,7 +399,7 @@ pub(super) fn describe(document: &mut Document) {
     corrections::describe(document);
     import::describe(document);
     export::describe(document);
-    windows::describe(document);
+    ranges::describe(document);
     players::describe(document);
     distribution::describe(document);
 }

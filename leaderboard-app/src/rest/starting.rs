@@ -9,8 +9,8 @@ use leaderboard_app_http::protection::{Guard, preflight_answer};
 use leaderboard_app_http::{request_id, routes};
 use raft_grpc::NodeId;
 
-use super::cluster::alive;
-use super::problem::{Code, Problem};
+use super::admin::cluster::alive;
+use super::support::problem::{Code, Problem};
 
 /// Answers `/livez`, and refuses all else without effect. It asks for no key, because `/readyz`
 /// tells everybody as much.

@@ -15,12 +15,14 @@ use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::json;
 
+use super::names;
 use super::scores::{Receipt, Sent};
 use super::view::{ALL, describe_season};
-use super::writing::{Veto, Writing};
-use crate::rest::problem::{Code, Problem};
-use crate::rest::request::Deadline;
-use crate::rest::{Api, names, path};
+use crate::rest::support::api::Api;
+use crate::rest::support::path;
+use crate::rest::support::problem::{Code, Problem};
+use crate::rest::support::request::Deadline;
+use crate::rest::support::write::{Veto, Writing};
 
 /// `PUT /v1/boards/{board}/players/{player}`: sets the player's score in one ranking.
 pub(super) async fn set_score(api: Arc<Api>, mut request: Request) -> Result<Response, Problem> {

@@ -14,10 +14,12 @@ use serde::Serialize;
 use serde_json::json;
 
 use super::view::{Head, Looking, View, describe_season};
-use crate::rest::freshness::PARAMETER;
-use crate::rest::params::Params;
-use crate::rest::problem::Problem;
-use crate::rest::{Api, json, path};
+use crate::rest::support::api::Api;
+use crate::rest::support::params::Params;
+use crate::rest::support::path;
+use crate::rest::support::problem::Problem;
+use crate::rest::support::read::PARAMETER;
+use crate::rest::support::response::json;
 
 /// The default and the maximum number of buckets.
 const BUCKETS: i64 = 10;

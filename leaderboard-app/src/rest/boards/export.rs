@@ -15,11 +15,12 @@ use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::json;
 
 use super::view::{Looking, View, describe_season};
-use crate::rest::download::Slot;
-use crate::rest::freshness::PARAMETER;
-use crate::rest::params::Params;
-use crate::rest::problem::{Code, Problem};
-use crate::rest::{Api, path};
+use crate::rest::support::api::Api;
+use crate::rest::support::download::Slot;
+use crate::rest::support::params::Params;
+use crate::rest::support::path;
+use crate::rest::support::problem::{Code, Problem};
+use crate::rest::support::read::PARAMETER;
 
 /// Maximum number of exports at once: each keeps its version of the ranking until it is sent.
 pub(crate) const EXPORTS_MAX: usize = 8;

@@ -19,12 +19,15 @@ use serde_json::{Value, json};
 use tokio::task::yield_now;
 
 use super::export::choice;
+use super::names;
 use super::scores::check_season;
-use super::writing::{Writing, problem_of, unrecorded};
-use crate::rest::params::Params;
-use crate::rest::problem::{Code, Problem};
-use crate::rest::request::Deadline;
-use crate::rest::{Api, json as json_response, names, path, request};
+use crate::rest::support::api::Api;
+use crate::rest::support::params::Params;
+use crate::rest::support::problem::{Code, Problem};
+use crate::rest::support::request::Deadline;
+use crate::rest::support::response::json as json_response;
+use crate::rest::support::write::{Writing, problem_of, unrecorded};
+use crate::rest::support::{path, request};
 
 /// The media types of files. A page of another site cannot send any of them unasked.
 const MEDIA_TYPES: [&str; 8] = [

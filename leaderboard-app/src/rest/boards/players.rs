@@ -14,13 +14,16 @@ use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::json;
 
+use super::names;
 use super::view::{Head, Looking, RowJson, View, describe_season};
-use super::writing::read_object;
-use crate::rest::freshness::PARAMETER;
-use crate::rest::params::{Params, player_called};
-use crate::rest::problem::{Code, Problem};
-use crate::rest::request::Deadline;
-use crate::rest::{Api, json, names, path};
+use crate::rest::support::api::Api;
+use crate::rest::support::params::{Params, player_called};
+use crate::rest::support::path;
+use crate::rest::support::problem::{Code, Problem};
+use crate::rest::support::read::PARAMETER;
+use crate::rest::support::request::Deadline;
+use crate::rest::support::response::json;
+use crate::rest::support::write::read_object;
 
 /// Maximum number of players in one request.
 const PLAYERS_MAX: usize = 1000;

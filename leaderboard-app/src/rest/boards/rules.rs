@@ -13,8 +13,8 @@ use serde::de::IntoDeserializer as _;
 use serde::de::value::Error;
 use serde_json::{Value, json};
 
-use crate::rest::params::Params;
-use crate::rest::problem::{Code, Problem};
+use crate::rest::support::params::Params;
+use crate::rest::support::problem::{Code, Problem};
 
 /// The names of the rules.
 pub(super) const NAMES: &[&str] = &[
@@ -142,8 +142,9 @@ pub(super) fn examples() -> Value {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use leaderboard_app_state::rules::Rules;
+
+    use super::*;
 
     #[test]
     fn every_rule_can_be_given_and_is_described() {

@@ -16,11 +16,14 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::writing::{Writing, problem_of, unrecorded};
-use crate::rest::params::Params;
-use crate::rest::problem::{Code, Problem};
-use crate::rest::request::Deadline;
-use crate::rest::{Api, json, names, path};
+use super::names;
+use crate::rest::support::api::Api;
+use crate::rest::support::params::Params;
+use crate::rest::support::path;
+use crate::rest::support::problem::{Code, Problem};
+use crate::rest::support::request::Deadline;
+use crate::rest::support::response::json;
+use crate::rest::support::write::{Writing, problem_of, unrecorded};
 
 /// The result of a submitted score.
 #[derive(Serialize, JsonSchema)]

@@ -13,10 +13,10 @@ use serde::Serialize;
 use serde_json::json;
 use serde_json::value::RawValue;
 
-use crate::rest::Api;
-use crate::rest::params::Params;
-use crate::rest::problem::{Code, Problem};
-use crate::rest::reading::Reading;
+use crate::rest::support::api::Api;
+use crate::rest::support::params::Params;
+use crate::rest::support::problem::{Code, Problem};
+use crate::rest::support::read::Reading;
 
 /// The ranking of all time, which is the default.
 pub(super) const ALL: &str = "all";

@@ -1,0 +1,58 @@
+//! The difference between two lists, which is small even if a player enters at the top.
+//!
+//! It names only players that are new, have another score, or are gone. All others keep their
+//! order, and shift. It has no ranks: a client with the whole list knows them (`docs/stream.md`).
+
+use std::collections::{HashMap, HashSet};
+
+use leaderboard_app_state::ranking::standings::Place;
+use serde::Serialize;
+
+use super::list::ListedPlayer;
+
+/// How to change a list: first remove all named players, then insert the rows one after the other.
+#[derive(Debug, PartialEq, Eq, Serialize)]
+pub(crate) struct Delta<'a> {
+    /// Players that are no longer on the list.
+    pub(crate) gone: Vec<&'a str>,
+    /// Players that are new on the list or have another place, from the top to the bottom.
+    pub(crate) rows: Vec<Arrival<'a>>,
+}
+
+/// A player who takes a place.
+#[derive(Debug, PartialEq, Eq, Serialize)]
+pub(crate) struct Arrival<'a> {
+    /// The number of players before this one.
+    pub(crate) at: usize,
+    pub(crate) player: &'a str,
+    pub(crate) score: i64,
+}
+
+/// The difference between two lists of one ranking; `None` if they are equal.
+///
+/// Places have a fixed order, and are never given twice. So players with the same place on both
+/// lists are in the same order on both, and there is no need to search for common parts.
+pub(crate) fn between<'a>(
+    before: impl Iterator<Item = (&'a str, Place)>,
+    after: &'a [ListedPlayer],
+) -> Option<Delta<'a>> {
+    let mut before: Vec<(&str, Place)> = before.collect();
+    let were: HashMap<&str, Place> = before.iter().copied().collect();
+    let is_new = |(_, line): &(usize, &ListedPlayer)| were.get(&*line.player) != Some(&line.place);
+    let rows = after.iter().enumerate().filter(is_new).map(|(at, line)| Arrival {
+        at,
+        player: &line.player,
+        score: line.place.score.get(),
+    });
+    let rows: Vec<Arrival<'_>> = rows.collect();
+    // Nobody is new, and the lists have the same length, so nobody is gone.
+    if rows.is_empty() && before.len() == after.len() {
+        return None;
+    }
+    let are: HashSet<&str> = after.iter().map(|line| &*line.player).collect();
+    before.retain(|(player, _)| !are.contains(player));
+    Some(Delta { gone: before.into_iter().map(|(player, _)| player).collect(), rows })
+}
+
+#[cfg(test)]
+pub(crate) mod tests;

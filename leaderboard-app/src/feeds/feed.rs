@@ -1,0 +1,305 @@
+//! One ranking that clients follow: each step is computed and encoded once for all of them.
+//!
+//! There are no queues for clients. There is only the newest step, and the message that brings a
+//! client there. Most clients need the same message, which is in the step; a client that has missed
+//! steps gets one delta from its last one.
+
+use std::ops::RangeInclusive;
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::time::Duration;
+
+use bytes::Bytes;
+use leaderboard_app_state::encoding::digest::Digest;
+use leaderboard_app_state::leaderboard::Leaderboard;
+use raft_grpc::{Consistency, LogIndex, NodeId, RaftHandle, ReadError, ReadGuard};
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep_until};
+
+use super::delta;
+use super::list::{List, Missing, Subscription};
+use super::messages::{self, Why};
+
+/// The pause after a step with a change: there are at most ten per second.
+const STEP: Duration = Duration::from_millis(100);
+
+/// The pause after an applied entry that did not change the list.
+const LOOK: Duration = Duration::from_millis(10);
+
+/// The longest time without a message. Messages reveal clients that have left, and keep proxies
+/// from closing the connection as idle.
+const QUIET_MAX: Duration = Duration::from_secs(5);
+
+/// How many different catch-up messages to the newest step are kept. The clients of a node that has
+/// died resume from the same entry.
+const CATCH_UPS_MAX: usize = 8;
+
+/// Read access to the boards.
+pub(crate) type State<'a> = ReadGuard<'a, Leaderboard>;
+
+/// Where a client resumes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Resume {
+    Nothing,
+    /// The list right after this entry, from another node or an earlier connection.
+    Elsewhere(LogIndex),
+    /// The step with this index.
+    Step(LogIndex),
+    /// An index that is not in this history.
+    Impossible,
+}
+
+/// A message for all followers.
+pub(crate) struct Step {
+    /// `message` is a delta for clients whose last step has an index in this range. The list may
+    /// have changed between two equal versions, so no other client may apply it.
+    from: RangeInclusive<LogIndex>,
+    /// The list is known to be the same from `since` to `index`.
+    since: LogIndex,
+    pub(crate) index: LogIndex,
+    list: Arc<List>,
+    message: Bytes,
+    snapshot: OnceLock<Bytes>,
+    /// No step follows.
+    pub(crate) is_last: bool,
+}
+
+impl Step {
+    /// The first step.
+    fn begin(index: LogIndex, list: List) -> Self {
+        Self {
+            from: index..=index,
+            since: index,
+            index,
+            list: Arc::new(list),
+            message: Bytes::new(),
+            snapshot: OnceLock::new(),
+            is_last: false,
+        }
+    }
+
+    /// The next step, with a changed list. The old list was valid at least up to `looked`. `None`
+    /// if nothing has changed.
+    fn next(&self, looked: LogIndex, index: LogIndex, list: List) -> Option<Self> {
+        let mut next = Self { from: self.since..=looked, ..Self::begin(index, list) };
+        let (before, after) = (&self.list, &next.list);
+        next.message = if before.origin == after.origin {
+            messages::delta(index, &delta::between(before.places(), &after.lines)?).into()
+        } else {
+            next.restart(Why::from_to(&before.origin, &after.origin))
+        };
+        Some(next)
+    }
+
+    /// The next step, with an unchanged list.
+    fn bookmark(&self, looked: LogIndex, leader: Option<NodeId>) -> Self {
+        Self {
+            from: self.since..=looked,
+            since: self.since,
+            index: looked,
+            list: Arc::clone(&self.list),
+            message: messages::bookmark(looked, leader).into(),
+            snapshot: OnceLock::new(),
+            is_last: false,
+        }
+    }
+
+    /// The last step.
+    fn end(&self, message: Bytes) -> Self {
+        Self { message, is_last: true, ..self.bookmark(self.index, None) }
+    }
+
+    /// The whole list, for clients that have none.
+    fn snapshot(&self) -> Bytes {
+        let write = || messages::snapshot(self.index, &self.list).into();
+        self.snapshot.get_or_init(write).clone()
+    }
+
+    /// The whole list, for clients whose list cannot be updated.
+    fn restart(&self, why: Why) -> Bytes {
+        [&messages::resync(why)[..], &self.snapshot()].concat().into()
+    }
+}
+
+/// A ranking that clients follow, and its newest step.
+pub(crate) struct Feed {
+    pub(crate) wanted: Subscription,
+    raft: RaftHandle<Leaderboard>,
+    step: watch::Sender<Arc<Step>>,
+    /// The last index for which the list is known to be that of the newest step.
+    looked: watch::Sender<LogIndex>,
+    catch_ups: Mutex<Vec<CatchUp>>,
+}
+
+/// The message that brings clients from the list at `from` to the step at `to`.
+struct CatchUp {
+    from: LogIndex,
+    to: LogIndex,
+    message: Bytes,
+}
+
+impl Feed {
+    /// Starts with the current ranking.
+    pub(crate) fn new(
+        wanted: Subscription,
+        raft: RaftHandle<Leaderboard>,
+        state: &State<'_>,
+    ) -> Result<Self, Missing> {
+        let (origin, scores) = wanted.find(state)?;
+        let (index, list) = (state.applied().index, List::of(origin, scores, wanted.rows));
+        Ok(Self {
+            wanted,
+            raft,
+            step: watch::Sender::new(Arc::new(Step::begin(index, list))),
+            looked: watch::Sender::new(index),
+            catch_ups: Mutex::default(),
+        })
+    }
+
+    /// The steps, starting with the current one.
+    pub(crate) fn steps(&self) -> watch::Receiver<Arc<Step>> {
+        let mut steps = self.step.subscribe();
+        steps.mark_changed();
+        steps
+    }
+
+    /// Whether no client follows it.
+    pub(crate) fn is_unused(&self) -> bool {
+        self.step.is_closed()
+    }
+
+    /// Returns when the newest step reflects this entry, which this node has applied.
+    pub(crate) async fn reflects(&self, index: LogIndex) {
+        // The sender lives as long as the feed.
+        let _ = self.looked.subscribe().wait_for(|looked| *looked >= index).await;
+    }
+
+    /// Publishes steps until the ranking or the node is gone. `crowd` is the factor by which to
+    /// slow down, and `is_over` decides whether to end when no client follows.
+    pub(crate) async fn run(&self, crowd: impl Fn() -> u32, is_over: impl Fn() -> bool) {
+        let mut applied = self.raft.watch_applied();
+        let mut digest = None;
+        let mut rest_until = Instant::now();
+        let mut quiet_until = rest_until + QUIET_MAX;
+        loop {
+            let news = async {
+                sleep_until(rest_until).await;
+                applied.changed().await
+            };
+            let is_due = tokio::select! {
+                () = self.step.closed() => match is_over() {
+                    true => return,
+                    false => continue,
+                },
+                news = news => match news {
+                    Ok(()) => false,
+                    Err(_) => return, // The node has stopped.
+                },
+                () = sleep_until(quiet_until) => true,
+            };
+            let told = match self.state().await.map(|state| self.look(state, &mut digest)) {
+                Ok(Ok(told)) => told,
+                Ok(Err(missing)) => {
+                    let why = messages::resync(missing.into());
+                    return self.end(why.into());
+                }
+                // The state machine hangs or has failed. The clients continue at another node.
+                Err(_) => return,
+            };
+            if is_due && !told {
+                let step = self.newest().bookmark(*self.looked.borrow(), self.raft.leader());
+                self.step.send_replace(Arc::new(step));
+            }
+            let now = Instant::now();
+            rest_until = now + if told { STEP } else { LOOK } * crowd();
+            if told || is_due {
+                quiet_until = now + QUIET_MAX;
+            }
+        }
+    }
+
+    async fn state(&self) -> Result<State<'_>, ReadError> {
+        self.raft.read_within(Consistency::Stale, QUIET_MAX).await
+    }
+
+    pub(crate) fn newest(&self) -> Arc<Step> {
+        Arc::clone(&self.step.borrow())
+    }
+
+    /// Publishes the next step and returns true if the list has changed. `digest` is that of the
+    /// ranking at the last call.
+    pub(crate) fn look(
+        &self,
+        state: State<'_>,
+        digest: &mut Option<Digest>,
+    ) -> Result<bool, Missing> {
+        let before = self.newest();
+        let (index, list) = {
+            let (origin, scores) = self.wanted.find(&state)?;
+            let had = digest.replace(scores.digest());
+            let is_same = had == *digest && origin == before.list.origin;
+            let list = (!is_same).then(|| List::of(origin, scores, self.wanted.rows));
+            (state.applied().index, list)
+        };
+        drop(state);
+        let looked = *self.looked.borrow();
+        let step = list.and_then(|list| before.next(looked, index, list));
+        let told = step.map(|step| self.step.send_replace(Arc::new(step))).is_some();
+        // After the step, for tasks that wait for it.
+        self.looked.send_replace(index);
+        Ok(told)
+    }
+
+    /// Publishes this as the last message.
+    pub(crate) fn end(&self, message: Bytes) {
+        self.step.send_if_modified(|step| {
+            let goes_on = !step.is_last;
+            if goes_on {
+                *step = Arc::new(step.end(message));
+            }
+            goes_on
+        });
+    }
+
+    /// The message that brings a client to this step. `None` if it needs none yet.
+    pub(crate) async fn message_for(&self, had: Resume, step: &Step) -> Option<Bytes> {
+        Some(match had {
+            _ if step.is_last => step.message.clone(),
+            Resume::Nothing => step.snapshot(),
+            Resume::Impossible => step.restart(Why::TooOld),
+            Resume::Step(had) if step.from.contains(&had) => step.message.clone(),
+            // This node has applied that entry too, and will soon publish it.
+            Resume::Elsewhere(had) if had >= step.index => return None,
+            Resume::Step(had) | Resume::Elsewhere(had) => match self.state().await {
+                Ok(state) => self.catch_up(&state, had, step),
+                Err(_) => step.restart(Why::TooOld),
+            },
+        })
+    }
+
+    fn catch_up(&self, state: &Leaderboard, from: LogIndex, step: &Step) -> Bytes {
+        // Every statement leaves the list complete. A task that waits for this lock most likely
+        // needs the same message.
+        let mut known = self.catch_ups.lock().unwrap_or_else(PoisonError::into_inner);
+        known.retain(|known| known.to == step.index);
+        if let Some(known) = known.iter().find(|known| known.from == from) {
+            return known.message.clone();
+        }
+        let message = self.work_out(state, from, step);
+        if known.len() < CATCH_UPS_MAX {
+            known.push(CatchUp { from, to: step.index, message: message.clone() });
+        }
+        message
+    }
+
+    fn work_out(&self, state: &Leaderboard, from: LogIndex, step: &Step) -> Bytes {
+        let before = self.wanted.find(state).ok().and_then(|(origin, scores)| {
+            let is_same = origin == step.list.origin;
+            is_same.then(|| scores.top_at(from, self.wanted.rows)).flatten()
+        });
+        let Some(before) = before else { return step.restart(Why::TooOld) };
+        match delta::between(before.into_iter(), &step.list.lines) {
+            Some(delta) => messages::delta(step.index, &delta).into(),
+            None => messages::bookmark(step.index, self.raft.leader()).into(),
+        }
+    }
+}

@@ -1,0 +1,96 @@
+//! The list of a stream's client: the first rows of a ranking at some index.
+
+use std::sync::Arc;
+
+use leaderboard_app_state::board::Board;
+use leaderboard_app_state::leaderboard::Leaderboard;
+use leaderboard_app_state::ranking::standings::{Place, Scores};
+use leaderboard_app_state::rules::Ranking;
+use leaderboard_app_state::types::BoardId;
+use raft_grpc::{LogIndex, Timestamp};
+
+/// The ranking that a client requests.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(crate) struct Subscription {
+    pub(crate) board: BoardId,
+    /// The season's own name, or an alias of the open one (`day`, `current`, …); `None`: all time.
+    pub(crate) season: Option<String>,
+    pub(crate) rows: usize,
+}
+
+/// The identity of a ranking. A list can be updated only to one of the same ranking.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct RankingId {
+    /// The entry that made the board.
+    pub(crate) created: LogIndex,
+    pub(crate) ranking: Ranking,
+    pub(crate) season: Option<SeasonOrigin>,
+}
+
+/// The identity of a season.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct SeasonOrigin {
+    pub(crate) name: String,
+    /// A name may be used again after the season that had it is forgotten.
+    pub(crate) from: Timestamp,
+    pub(crate) is_open: bool,
+}
+
+/// There is no such ranking.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Missing {
+    Board,
+    Season,
+}
+
+impl Subscription {
+    /// Finds the ranking in this state.
+    pub(crate) fn find<'a>(
+        &self,
+        state: &'a Leaderboard,
+    ) -> Result<(RankingId, Scores<'a>), Missing> {
+        let board: Board<'a> = state.board(&self.board).ok_or(Missing::Board)?;
+        let (season, scores) = match &self.season {
+            None => (None, board.all_time()),
+            Some(name) => {
+                let season = board.season(name).ok_or(Missing::Season)?;
+                let (name, from) = (season.name().to_owned(), season.from());
+                let origin = SeasonOrigin { name, from, is_open: season.is_open() };
+                (Some(origin), season.scores())
+            }
+        };
+        Ok((RankingId { created: board.created(), ranking: board.rules().ranking, season }, scores))
+    }
+}
+
+/// One row.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct ListedPlayer {
+    pub(crate) rank: u64,
+    pub(crate) player: Arc<str>,
+    pub(crate) place: Place,
+}
+
+/// The first rows of a ranking.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct List {
+    pub(crate) origin: RankingId,
+    pub(crate) lines: Vec<ListedPlayer>,
+}
+
+impl List {
+    /// The first `rows` of these scores.
+    pub(crate) fn of(origin: RankingId, scores: Scores<'_>, rows: usize) -> Self {
+        let lines = scores.rows_at(0).take(rows).map(|row| ListedPlayer {
+            rank: row.rank,
+            player: Arc::from(row.player),
+            place: row.place,
+        });
+        Self { origin, lines: lines.collect() }
+    }
+
+    /// The names and places in it.
+    pub(crate) fn places(&self) -> impl Iterator<Item = (&str, Place)> {
+        self.lines.iter().map(|line| (&*line.player, line.place))
+    }
+}

@@ -1,0 +1,129 @@
+//! The encoded events of a stream, which `docs/stream.md` describes.
+
+use bytes::Bytes;
+use leaderboard_app_state::rules::Ranking;
+use raft_grpc::{LogIndex, NodeId};
+use serde::Serialize;
+
+use super::delta::Delta;
+use super::list::{List, ListedPlayer, Missing, RankingId};
+
+#[derive(Serialize)]
+struct SnapshotEvent<'a> {
+    index: u64,
+    season: &'a str,
+    ended: bool,
+    ranking: Ranking,
+    rows: Vec<Row<'a>>,
+}
+
+#[derive(Serialize)]
+struct Row<'a> {
+    rank: u64,
+    player: &'a str,
+    score: i64,
+}
+
+/// The whole list.
+pub(crate) fn snapshot<'a>(index: LogIndex, list: &'a List) -> Vec<u8> {
+    let row = |line: &'a ListedPlayer| {
+        let ListedPlayer { rank, player, place } = line;
+        Row { rank: *rank, player, score: place.score.get() }
+    };
+    let season = list.origin.season.as_ref();
+    let what = SnapshotEvent {
+        index: index.0,
+        season: season.map_or("all", |season| &season.name),
+        ended: season.is_some_and(|season| !season.is_open),
+        ranking: list.origin.ranking,
+        rows: list.lines.iter().map(row).collect(),
+    };
+    event("snapshot", Some(index), &what)
+}
+
+#[derive(Serialize)]
+struct Changes<'a> {
+    index: u64,
+    #[serde(flatten)]
+    delta: &'a Delta<'a>,
+}
+
+/// The changes since the client's list.
+pub(crate) fn delta(index: LogIndex, delta: &Delta<'_>) -> Vec<u8> {
+    event("delta", Some(index), &Changes { index: index.0, delta })
+}
+
+#[derive(Serialize)]
+struct Bookmark {
+    index: u64,
+    leader: Option<u64>,
+}
+
+/// Nothing has changed; `leader` is the leader, if this node knows one.
+pub(crate) fn bookmark(index: LogIndex, leader: Option<NodeId>) -> Vec<u8> {
+    event("bookmark", Some(index), &Bookmark { index: index.0, leader: leader.map(NodeId::get) })
+}
+
+/// Why a client's list cannot be updated.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Why {
+    /// The client's list is no longer known, or was from another board or season.
+    TooOld,
+    /// The season is over. If the client follows whichever season is open, the next one follows.
+    SeasonOver,
+    /// There is another board of that name, or the board ranks in another way.
+    BoardReplaced,
+    /// The board was deleted. Nothing follows.
+    BoardDeleted,
+    /// The season was deleted. Nothing follows.
+    SeasonDeleted,
+}
+
+impl Why {
+    /// Why a list of the first ranking cannot be updated to one of the second.
+    pub(crate) fn from_to(before: &RankingId, after: &RankingId) -> Self {
+        match (before.created, before.ranking) == (after.created, after.ranking) {
+            true => Self::SeasonOver,
+            false => Self::BoardReplaced,
+        }
+    }
+}
+
+impl From<Missing> for Why {
+    fn from(missing: Missing) -> Self {
+        match missing {
+            Missing::Board => Self::BoardDeleted,
+            Missing::Season => Self::SeasonDeleted,
+        }
+    }
+}
+
+#[derive(Serialize)]
+struct Resync {
+    why: Why,
+}
+
+/// The client's list cannot be updated. The event has no id: if the connection breaks after it, the
+/// client still resumes from its old list.
+pub(crate) fn resync(why: Why) -> Vec<u8> {
+    event("resync", None, &Resync { why })
+}
+
+/// When to reconnect if the connection ends. Clients get different times, so that they do not all
+/// return at once.
+pub(crate) fn retry(milliseconds: u64) -> Bytes {
+    format!("retry: {milliseconds}\n\n").into()
+}
+
+fn event(name: &str, id: Option<LogIndex>, data: &impl Serialize) -> Vec<u8> {
+    let mut bytes = format!("event: {name}\n").into_bytes();
+    if let Some(id) = id {
+        bytes.extend_from_slice(format!("id: {}\n", id.0).as_bytes());
+    }
+    bytes.extend_from_slice(b"data: ");
+    // JSON escapes line ends, so the data is one line.
+    serde_json::to_writer(&mut bytes, data).expect("structs of texts and numbers are JSON");
+    bytes.extend_from_slice(b"\n\n");
+    bytes
+}

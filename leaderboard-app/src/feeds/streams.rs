@@ -1,0 +1,114 @@
+//! The rankings of a node that clients follow, and slots for their followers.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use bytes::Bytes;
+use leaderboard_app_state::leaderboard::Leaderboard;
+use raft_grpc::RaftHandle;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
+
+use super::feed::{Feed, State, Step};
+use super::list::{Missing, Subscription};
+
+/// Rankings are updated at full speed if clients follow fewer than this; with more, less often.
+const FEEDS_AT_FULL_SPEED: usize = 64;
+
+/// All rankings of a node that clients follow.
+pub(crate) struct Streams {
+    raft: RaftHandle<Leaderboard>,
+    stopping: watch::Receiver<bool>,
+    places: Arc<Semaphore>,
+    pub(crate) places_max: usize,
+    feeds: Mutex<HashMap<Subscription, Arc<Feed>>>,
+}
+
+impl Streams {
+    /// Leaves a quarter of the node's connections to everything else.
+    pub(crate) fn new(
+        raft: RaftHandle<Leaderboard>,
+        stopping: watch::Receiver<bool>,
+        connections_max: usize,
+    ) -> Arc<Self> {
+        let places_max = (connections_max - connections_max / 4).min(Semaphore::MAX_PERMITS);
+        Arc::new(Self {
+            raft,
+            stopping,
+            places: Arc::new(Semaphore::new(places_max)),
+            places_max,
+            feeds: Mutex::default(),
+        })
+    }
+
+    /// Reserves a slot for one more follower, if there is one.
+    pub(crate) fn place(&self) -> Option<OwnedSemaphorePermit> {
+        Arc::clone(&self.places).try_acquire_owned().ok()
+    }
+
+    fn feeds(&self) -> MutexGuard<'_, HashMap<Subscription, Arc<Feed>>> {
+        // Every statement leaves the map complete.
+        self.feeds.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Follows a ranking. All its followers share one feed.
+    pub(crate) fn follow(
+        self: &Arc<Self>,
+        wanted: Subscription,
+        state: &State<'_>,
+    ) -> Result<(Arc<Feed>, watch::Receiver<Arc<Step>>), Missing> {
+        let mut feeds = self.feeds();
+        // A feed that has ended will be removed in a moment.
+        if let Some(feed) = feeds.get(&wanted).filter(|feed| !feed.newest().is_last) {
+            return Ok((Arc::clone(feed), feed.steps()));
+        }
+        let feed = Arc::new(Feed::new(wanted.clone(), self.raft.clone(), state)?);
+        let steps = feed.steps();
+        feeds.insert(wanted, Arc::clone(&feed));
+        tokio::spawn(RunningFeed { streams: Arc::clone(self), feed: Arc::clone(&feed) }.run());
+        Ok((feed, steps))
+    }
+
+    /// The number of rankings that clients follow.
+    #[cfg(test)]
+    pub(crate) fn followed(&self) -> usize {
+        self.feeds().len()
+    }
+
+    fn forget(&self, feed: &Arc<Feed>, only_if_unused: bool) -> bool {
+        // Nobody can begin to follow it while this lock is held.
+        let mut feeds = self.feeds();
+        let goes = !only_if_unused || feed.is_unused();
+        if goes && feeds.get(&feed.wanted).is_some_and(|known| Arc::ptr_eq(known, feed)) {
+            feeds.remove(&feed.wanted);
+        }
+        goes
+    }
+}
+
+/// A running feed. However it ends, its followers are informed.
+struct RunningFeed {
+    streams: Arc<Streams>,
+    feed: Arc<Feed>,
+}
+
+impl RunningFeed {
+    async fn run(self) {
+        let Self { streams, feed } = &self;
+        let mut stopping = streams.stopping.clone();
+        let crowd = || {
+            let more = streams.feeds().len() / FEEDS_AT_FULL_SPEED;
+            u32::try_from(more).unwrap_or(u32::MAX).saturating_add(1)
+        };
+        tokio::select! {
+            () = feed.run(crowd, || streams.forget(feed, true)) => {}
+            _ = stopping.wait_for(|stopping| *stopping) => {}
+        }
+    }
+}
+
+impl Drop for RunningFeed {
+    fn drop(&mut self) {
+        self.streams.forget(&self.feed, false);
+        self.feed.end(Bytes::new());
+    }
+}

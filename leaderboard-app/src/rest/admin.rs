@@ -1,0 +1,8 @@
+//! The handlers for operators: the state of the cluster, its members, backups and metrics.
+
+pub(crate) mod backup;
+pub(crate) mod cluster;
+pub(crate) mod events;
+pub(crate) mod metrics;
+pub(crate) mod operations;
+pub(crate) mod reset_time;

@@ -1,0 +1,95 @@
+//! `GET /v1/backup`: the whole state, as a backup file.
+
+use std::sync::Arc;
+use std::time::SystemTime;
+
+use http::HeaderValue;
+use http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
+use leaderboard_app_http::body::{Request, Response};
+use leaderboard_app_http::headers::CONSISTENCY;
+use leaderboard_app_http::openapi::Document;
+use leaderboard_app_http::routes;
+use leaderboard_app_state::backup::{self, Head};
+use leaderboard_app_state::leaderboard::Leaderboard;
+use leaderboard_app_state::snapshot::Captured;
+use raft_grpc::{LogPosition, MissingLog, RaftHandle, StateMachine as _, Timestamp};
+
+use crate::rest::support::api::Api;
+use crate::rest::support::download::Slot;
+use crate::rest::support::params::Params;
+use crate::rest::support::problem::{Code, Problem};
+use crate::rest::support::read::{PARAMETER, Reading};
+use crate::rest::support::response::reflects;
+
+/// Maximum number of backups at once: each keeps its version of the state until it is sent.
+pub(crate) const BACKUPS_MAX: usize = 2;
+
+/// Sends all writes that were acknowledged before the request. A request may accept this node's own
+/// state instead, which needs no majority. Other requests do not wait for it.
+pub(crate) async fn backup(api: Arc<Api>, request: Request) -> Result<Response, Problem> {
+    let mut params = Params::of_query(request.uri().query(), &[PARAMETER])?;
+    let reading = Reading::of(&request, &mut params, api.request_timeout)?;
+    let slot = Slot::take(&api, &api.backups, BACKUPS_MAX, "backups")?;
+    let (position, latest, state, level) = {
+        let (state, level) = reading.state(&api).await?;
+        (state.applied(), state.latest(), state.capture(), level)
+    };
+    let (position, latest, state) = match api.raft.missing_log() {
+        Some(_) => with_whole_log(api.raft.clone()).await?,
+        None => (position, latest, state),
+    };
+    let status = api.raft.status();
+    if position == LogPosition::ZERO && status.raft.last.index > status.raft.commit {
+        // A node that restarts alone does not know which part of its log was acknowledged, and an
+        // empty file would pass for a backup.
+        let detail = "This node has no committed state to save yet. It needs to hear from a \
+            majority first.";
+        return Err(Problem::try_again(Code::NoLeader, detail));
+    }
+    let since_epoch =
+        raft_env::wall_clock().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
+    let taken = Timestamp(u64::try_from(since_epoch.as_millis()).unwrap_or_default());
+    // The leader's clock may be ahead.
+    let head = Head { cluster: status.cluster, position, taken: taken.max(latest) };
+    let mut response = Response::new(slot.send(move |to| backup::write(&head, &state, to)));
+    reflects(&mut response, position);
+    let headers = response.headers_mut();
+    headers.insert(CONSISTENCY, level.header());
+    headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/octet-stream"));
+    let name = format!("attachment; filename=\"leaderboard-{}.backup\"", position.index.0);
+    headers.insert(CONTENT_DISPOSITION, name.parse().expect("digits are fit for a header"));
+    Ok(response)
+}
+
+/// The state after the whole log of a node whose files are missing. No leader will tell it which of
+/// its last entries were acknowledged, and there may be no other copy of them.
+async fn with_whole_log(
+    raft: RaftHandle<Leaderboard>,
+) -> Result<(LogPosition, Timestamp, Captured), Problem> {
+    let apply = move || {
+        let (mut position, mut state) = {
+            let state = raft.read_stale();
+            (state.applied(), Leaderboard::clone(&state))
+        };
+        if let Some(MissingLog { commands, last, .. }) = raft.missing_log() {
+            for command in commands.iter().filter(|command| command.position > position) {
+                state.apply(command);
+            }
+            position = position.max(*last);
+        }
+        (position, state.latest(), state.capture())
+    };
+    let applied = raft_env::task::spawn_blocking(apply).await;
+    applied
+        .map_err(|error| Problem::refused(Code::Internal, format!("The backup failed: {error}.")))
+}
+
+pub(crate) fn describe(document: &mut Document) {
+    document
+        .operation(&routes::TAKE_BACKUP, "takeBackup", "Download a backup")
+        .about("Start a new cluster from it with `leaderboard backup restore`.")
+        .follows()
+        .fresh_as_asked()
+        .answers_with("application/octet-stream", "The file")
+        .end();
+}

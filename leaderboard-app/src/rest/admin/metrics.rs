@@ -1,0 +1,48 @@
+//! `GET /metrics`: the metrics of this process, in the text format of Prometheus.
+
+use std::sync::Arc;
+
+use http::HeaderValue;
+use http::header::CONTENT_TYPE;
+use leaderboard_app_http::body::{Body, Request, Response};
+use leaderboard_app_http::openapi::Document;
+use leaderboard_app_http::{recorder, routes};
+use leaderboard_app_state::leaderboard::Leaderboard;
+use raft_grpc::Consistency;
+
+use crate::rest::support::api::Api;
+use crate::rest::support::params::Params;
+use crate::rest::support::problem::Problem;
+use crate::tasks::summary;
+
+/// Maximum number of boards whose players are counted in the metrics, the first ones by name: every
+/// name is a separate series.
+const BOARDS_MAX: usize = 100;
+
+/// All metrics. Answers with or without a leader; without the boards if the state machine is busy.
+pub(crate) async fn metrics(api: Arc<Api>, request: Request) -> Result<Response, Problem> {
+    Params::of_query(request.uri().query(), &[])?;
+    let mut text = recorder::render();
+    if let Ok(state) = api.raft.read_within(Consistency::Stale, summary::PATIENCE).await {
+        tell_boards(&mut text, &state);
+    }
+    let mut response = Response::new(Body::from(text));
+    let kind = HeaderValue::from_static(recorder::MEDIA_TYPE);
+    response.headers_mut().insert(CONTENT_TYPE, kind);
+    Ok(response)
+}
+
+fn tell_boards(text: &mut String, state: &Leaderboard) {
+    let help = "Players on a board; only the first 100 boards by name";
+    let boards = state.boards().take(BOARDS_MAX);
+    let players = boards.map(|board| (board.id().as_str().to_owned(), board.all_time().len()));
+    recorder::tell(text, ("board_players", "gauge", help), "board", players);
+}
+
+pub(crate) fn describe(document: &mut Document) {
+    document
+        .operation(&routes::METRICS, "metrics", "Metrics")
+        .about("Of this process, in the text format of Prometheus.")
+        .answers_with(recorder::MEDIA_TYPE, "All metrics")
+        .end();
+}

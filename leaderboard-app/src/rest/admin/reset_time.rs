@@ -1,0 +1,89 @@
+//! `POST /v1/cluster/time:reset`: sets the time of the boards back to the clocks, after a clock
+//! that was ahead has moved it.
+
+use std::sync::Arc;
+
+use http::StatusCode;
+use leaderboard_app_http::body::{Request, Response};
+use leaderboard_app_http::openapi::Document;
+use leaderboard_app_http::routes;
+use leaderboard_app_state::board_time::AHEAD_MAX;
+use leaderboard_app_state::log::change::Change;
+use raft_grpc::{Consistency, RoleKind};
+use schemars::JsonSchema;
+use serde::Serialize;
+
+use super::operations::{read, refuse_if_stopping};
+use crate::rest::support::api::Api;
+use crate::rest::support::problem::{Code, Problem};
+use crate::rest::support::response::json;
+
+/// Log filters depend on this name.
+const LOG_TARGET: &str = "leaderboard_app::rest::reset_time";
+
+#[derive(Serialize, JsonSchema)]
+#[schemars(rename = "ResetTime")]
+struct Reset {
+    /// By how much the boards were ahead; 0 if there was nothing to correct.
+    ahead_seconds: u64,
+}
+
+/// Requires the leader, which knows the clocks of all nodes, and clocks that agree.
+pub(crate) async fn reset(api: Arc<Api>, request: Request) -> Result<Response, Problem> {
+    let (_, deadline) = read(api.request_timeout, request, &[]).await?;
+    refuse_if_stopping(&api)?;
+    let status = api.raft.status();
+    if status.raft.role != RoleKind::Leader {
+        let detail = "Another node leads; send the request there.";
+        return Err(Problem::try_again(Code::NotTheLeader, detail));
+    }
+    for peer in status.peers.iter().filter(|peer| peer.connected) {
+        let node = peer.id.get();
+        match peer.clock_ahead_seconds {
+            Some(0) => {}
+            Some(ahead) => {
+                let side = if ahead > 0 { "ahead of" } else { "behind" };
+                let detail = format!(
+                    "The clock of node {node} is {} s {side} that of node {}: correct the wrong \
+                     one first, with NTP.",
+                    ahead.unsigned_abs(),
+                    api.node.get()
+                );
+                return Err(Problem::refused(Code::ClocksApart, detail));
+            }
+            None => {
+                let detail = format!(
+                    "Node {node} does not report its clock: it runs an older version, or has \
+                     just joined. Upgrade all nodes first."
+                );
+                return Err(Problem::refused(Code::NodesDiffer, detail));
+            }
+        }
+    }
+    let (now, ahead) = {
+        let state = api.raft.read_within(Consistency::Stale, deadline.left()).await;
+        let now = api.raft.time();
+        (now, state.map_err(Problem::of_read)?.ahead_of(now))
+    };
+    if ahead <= AHEAD_MAX {
+        return Ok(json(&Reset { ahead_seconds: 0 }));
+    }
+    let command = Change::SetTime { now, back: true }.encode(None);
+    let done = api.raft.propose_within(command, deadline.left()).await;
+    done.map_err(|error| Problem::of_write(&error, true))?;
+    tracing::warn!(target: LOG_TARGET, "the time of the boards was set back by {} s", ahead.as_secs());
+    Ok(json(&Reset { ahead_seconds: ahead.as_secs() }))
+}
+
+pub(crate) fn describe(document: &mut Document) {
+    document
+        .operation(&routes::RESET_TIME, "resetTime", "Correct the boards' time")
+        .about(
+            "After a clock was ahead. Days, weeks and months that began too early become the \
+             current ones and keep their scores. Seasons that have ended stay. Only the leader answers.",
+        )
+        .operates()
+        .refuses(&[Code::ClocksApart, Code::NodesDiffer, Code::NotTheLeader])
+        .answers(StatusCode::OK, "The boards' time was corrected", &Reset { ahead_seconds: 3_456_000 })
+        .end();
+}

@@ -1,0 +1,187 @@
+//! Parts of a ranking: the top and the pages after it, a range of ranks, a player's neighbours.
+
+use std::sync::Arc;
+
+use http::header::LINK;
+use http::{HeaderName, HeaderValue, StatusCode};
+use leaderboard_app_http::body::{Request, Response};
+use leaderboard_app_http::openapi::Document;
+use leaderboard_app_http::routes;
+use leaderboard_app_state::ranking::standings::{Place, Row};
+use leaderboard_app_state::types::Score;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use schemars::JsonSchema;
+use serde::Serialize;
+use serde_json::json;
+
+use super::cursor;
+use super::cursor::Cursor;
+use super::view::{Head, Looking, RowJson, View, describe_season};
+use crate::rest::support::api::Api;
+use crate::rest::support::params::Params;
+use crate::rest::support::path;
+use crate::rest::support::problem::{Code, Problem};
+use crate::rest::support::read::PARAMETER;
+use crate::rest::support::response::json;
+
+/// Maximum number of rows in a response.
+const ROWS_MAX: i64 = 1000;
+/// The default number of rows for `top` and `ranks`.
+const ROWS: i64 = 10;
+/// The default number of neighbours on each side.
+const NEIGHBOURS: i64 = 5;
+/// Characters that need no percent-encoding (RFC 3986, unreserved).
+pub(super) const PLAIN: &AsciiSet =
+    &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
+
+/// Consecutive players of a ranking.
+#[derive(Serialize, JsonSchema)]
+struct Window<'a> {
+    #[serde(flatten)]
+    head: Head<'a>,
+    /// The players, the best first.
+    rows: Vec<RowJson<'a>>,
+}
+
+impl<'a> Window<'a> {
+    fn of(view: View<'a>, rows: impl Iterator<Item = Row<'a>>) -> Self {
+        Self { head: view.head(), rows: rows.map(RowJson::from).collect() }
+    }
+}
+
+/// A page of a ranking.
+#[derive(Serialize, JsonSchema)]
+struct Page<'a> {
+    #[serde(flatten)]
+    window: Window<'a>,
+    /// The address of the next page, relative to that of this one; `null` on the last page.
+    next: Option<&'a str>,
+}
+
+/// `GET /v1/boards/{board}/top`
+pub(super) async fn top(api: Arc<Api>, request: Request) -> Result<Response, Problem> {
+    let board = path::board(&request)?;
+    let mut params =
+        Params::of_query(request.uri().query(), &["n", "cursor", "season", PARAMETER])?;
+    let looking = Looking::of(&request, &mut params, api.request_timeout)?;
+    let rows = params.integer("n", 1..=ROWS_MAX)?.unwrap_or(ROWS);
+    let cursor = params.text("cursor")?.map(|text| cursor::decode(&board, &text));
+    let cursor = cursor.map(|cursor| cursor.ok_or_else(invalid_cursor)).transpose()?;
+    let in_link = looking.in_link();
+    let looking = match cursor {
+        None => looking,
+        Some(cursor) => looking.not_before(cursor.index),
+    };
+    let page = |view: View<'_>| {
+        let after = cursor.map(|cursor| cursor.place_in(view.season).ok_or_else(invalid_cursor));
+        let rows = usize::try_from(rows).expect("at most 1000");
+        Ok(page(view, rows, after.transpose()?, &in_link))
+    };
+    looking.answer(&api, &board, page).await
+}
+
+fn invalid_cursor() -> Problem {
+    Problem::refused(
+        Code::InvalidCursor,
+        "Use `next` of the previous page, unchanged. A cursor is valid for one board and one \
+         season.",
+    )
+}
+
+/// A page, and a link to the next one, which contains `in_link`.
+fn page(view: View<'_>, rows: usize, after: Option<Place>, in_link: &str) -> Response {
+    // One more row than requested shows whether there is a next page.
+    let mut page: Vec<Row<'_>> = match after {
+        None => view.scores.rows_at(0).take(rows + 1).collect(),
+        Some(place) => view.scores.rows_after(place).take(rows + 1).collect(),
+    };
+    let has_next = page.len() > rows;
+    page.truncate(rows);
+    let next = page.last().filter(|_| has_next).map(|last| {
+        let encode = |text| utf8_percent_encode(text, PLAIN);
+        // By the season's own name, so that the next page still exists when another week has begun.
+        let season = view.season.map(|season| format!("&season={}", encode(season)));
+        let cursor = Cursor::new(last.place, view.season, view.index);
+        let cursor = cursor::encode(view.board.id(), cursor);
+        let season = season.unwrap_or_default();
+        // Relative, because a proxy may have the service below any path.
+        format!("top?n={rows}{season}&cursor={cursor}{in_link}")
+    });
+    let window = Window::of(view, page.into_iter());
+    let mut response = json(&Page { window, next: next.as_deref() });
+    response.headers_mut().extend(next.as_deref().map(link_to));
+    response
+}
+
+/// The header that leads to the next page.
+pub(super) fn link_to(next: &str) -> (HeaderName, HeaderValue) {
+    let link = HeaderValue::try_from(format!("<{next}>; rel=\"next\""));
+    (LINK, link.expect("it is percent-encoded"))
+}
+
+/// `GET /v1/boards/{board}/ranks`: the rows from one rank to another, both included.
+pub(super) async fn ranks(api: Arc<Api>, request: Request) -> Result<Response, Problem> {
+    let board = path::board(&request)?;
+    let mut params = Params::of_query(request.uri().query(), &["from", "to", "season", PARAMETER])?;
+    let looking = Looking::of(&request, &mut params, api.request_timeout)?;
+    let from = params.integer("from", 1..=Score::MAX.get())?.unwrap_or(1);
+    let to = params.integer("to", from..=from + ROWS_MAX - 1)?.unwrap_or(from + ROWS - 1);
+    let window = |view: View<'_>| {
+        let rows = view.scores.rows_at(from.unsigned_abs() - 1);
+        let count = usize::try_from(to - from + 1).expect("at most 1000");
+        Ok(json(&Window::of(view, rows.take(count))))
+    };
+    looking.answer(&api, &board, window).await
+}
+
+/// `GET /v1/boards/{board}/players/{player}/around`: a player and the neighbours.
+pub(super) async fn around(api: Arc<Api>, mut request: Request) -> Result<Response, Problem> {
+    let board = path::board(&request)?;
+    let player = path::player(&mut request)?;
+    let mut params =
+        Params::of_query(request.uri().query(), &["above", "below", "season", PARAMETER])?;
+    let looking = Looking::of(&request, &mut params, api.request_timeout)?;
+    let mut side = |name| params.integer(name, 0..=ROWS_MAX / 2);
+    let above = side("above")?.unwrap_or(NEIGHBOURS).unsigned_abs();
+    let below = side("below")?.unwrap_or(NEIGHBOURS).unsigned_abs();
+    let window = |view: View<'_>| {
+        let row = view.row_of(&player)?;
+        let (before, _) = view.scores.position_of(row.place);
+        let first = before.saturating_sub(above);
+        let count = usize::try_from(before - first + 1 + below).expect("at most 1001");
+        Ok(json(&Window::of(view, view.scores.rows_at(first).take(count))))
+    };
+    looking.answer(&api, &board, window).await
+}
+
+pub(super) fn describe(document: &mut Document) {
+    let rows = || Window { head: Head::EXAMPLE, rows: vec![RowJson::EXAMPLE] };
+    let number = |min: i64, max: i64| json!({ "type": "integer", "minimum": min, "maximum": max });
+    let top = document.operation(&routes::TOP, "top", "Get the top, in pages");
+    describe_season(top)
+        .about("`next` and the header `Link` lead to the next page, on any node.")
+        .query("n", "Players per page; default 10.", &number(1, ROWS_MAX))
+        .query("cursor", "End of the previous page, from its `next`.", &json!({ "type": "string" }))
+        .reads()
+        .pages()
+        .refuses(&[Code::InvalidCursor])
+        .answers(StatusCode::OK, "A page", &Page { window: rows(), next: None })
+        .end();
+    let ranks = document.operation(&routes::RANKS, "ranks", "Get a range of ranks");
+    describe_season(ranks)
+        .about("Both ranks are included; at most 1,000 players.")
+        .query("from", "First rank; default 1.", &number(1, Score::MAX.get()))
+        .query("to", "Last rank; default 9 more than `from`.", &number(1, Score::MAX.get()))
+        .reads()
+        .answers(StatusCode::OK, "The players in this range", &rows())
+        .end();
+    let around =
+        document.operation(&routes::AROUND, "around", "Get a player and the neighbouring ranks");
+    let most = number(0, ROWS_MAX / 2);
+    describe_season(around)
+        .query("above", "Number of better players; default 5.", &most)
+        .query("below", "Number of worse players; default 5.", &most)
+        .reads()
+        .answers(StatusCode::OK, "The players in this range", &rows())
+        .end();
+}

@@ -1,0 +1,203 @@
+//! `GET /top_n_scores` and `GET /player_rankings`.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use http::header::LINK;
+use http::{HeaderValue, StatusCode};
+use leaderboard_app_http::body::{Request, Response};
+use leaderboard_app_http::openapi::Document;
+use leaderboard_app_http::routes;
+use leaderboard_app_state::board::Board;
+use leaderboard_app_state::ranking::standings::{Place, Row};
+use leaderboard_app_state::types::{BoardId, Player};
+use raft_grpc::LogIndex;
+use schemars::JsonSchema;
+use serde::Serialize;
+use serde_json::json;
+
+use super::cursor::Cursor;
+use super::votes::player_of;
+use super::{cursor, names};
+use crate::rest::support::api::Api;
+use crate::rest::support::params::Params;
+use crate::rest::support::problem::{Code, Problem};
+use crate::rest::support::read::{PARAMETER, Reading};
+use crate::rest::support::response::json;
+
+/// Maximum number of rows in a reply, and the default for `/player_rankings`.
+const ROWS_MAX: i64 = 1000;
+const PAGE_ROWS: i64 = 100;
+/// The default number of rows for `/top_n_scores`.
+const TOP_ROWS: i64 = 10;
+
+#[derive(Serialize, JsonSchema)]
+#[schemars(rename = "Vote")]
+struct RowJson<'a> {
+    rank: u64,
+    player: &'a str,
+    score: i64,
+}
+
+impl<'a> From<Row<'a>> for RowJson<'a> {
+    fn from(row: Row<'a>) -> Self {
+        let Row { rank, player, place, .. } = row;
+        Self { rank, player, score: place.score.get() }
+    }
+}
+
+#[derive(Serialize, JsonSchema)]
+#[schemars(rename = "VotesOfPlayer")]
+struct PlayerJson<'a> {
+    #[serde(flatten)]
+    row: RowJson<'a>,
+    of: u64,
+}
+
+/// The first `n` of the ranking.
+pub(crate) async fn top_n_scores(api: Arc<Api>, request: Request) -> Result<Response, Problem> {
+    let (rows, reading) = read_top(&request, api.request_timeout)?;
+    let top = |board: Board<'_>, _| {
+        let top = board.all_time().rows_at(0).take(rows).map(RowJson::from);
+        Ok(json(&top.collect::<Vec<_>>()))
+    };
+    reading.answer(&api, &BoardId::default(), top).await
+}
+
+/// The number of rows, and the options of the read; `timeout` is for requests that set none.
+pub(crate) fn read_top(request: &Request, timeout: Duration) -> Result<(usize, Reading), Problem> {
+    let mut params = Params::of_query(request.uri().query(), &["n", PARAMETER])?;
+    let reading = Reading::of(request, &mut params, timeout)?;
+    Ok((rows_wanted(&mut params, "n", TOP_ROWS)?, reading))
+}
+
+/// The whole ranking page by page, or one player's line.
+pub(crate) async fn player_rankings(api: Arc<Api>, request: Request) -> Result<Response, Problem> {
+    let (asked, reading) = read_rankings(&request, api.request_timeout)?;
+    let in_link = reading.in_link();
+    let look = |board: Board<'_>, index| match asked {
+        Selection::Player(player) => one_player(board, &player),
+        Selection::Page { rows, after } => Ok(page(board, index, rows, after, &in_link)),
+    };
+    reading.answer(&api, &BoardId::default(), look).await
+}
+
+/// A request to `/player_rankings`.
+#[derive(Debug)]
+pub(crate) enum Selection {
+    Player(Player),
+    /// This many rows after this place, or the first ones.
+    Page {
+        rows: usize,
+        after: Option<Place>,
+    },
+}
+
+/// Parses the request and the options of the read; `timeout` is for requests that set none.
+pub(crate) fn read_rankings(
+    request: &Request,
+    timeout: Duration,
+) -> Result<(Selection, Reading), Problem> {
+    let allowed = &["limit", "cursor", "player", PARAMETER];
+    let mut params = Params::of_query(request.uri().query(), allowed)?;
+    let reading = Reading::of(request, &mut params, timeout)?;
+    if params.has("player") && (params.has("limit") || params.has("cursor")) {
+        return Err(Problem::refused(
+            Code::ConflictingParameters,
+            "`player` cannot be combined with `limit` and `cursor`.",
+        ));
+    }
+    if let Some(player) = player_of(&mut params)? {
+        return Ok((Selection::Player(player), reading));
+    }
+    let rows = rows_wanted(&mut params, "limit", PAGE_ROWS)?;
+    let Some(text) = params.text("cursor")? else {
+        return Ok((Selection::Page { rows, after: None }, reading));
+    };
+    let cursor = cursor::decode(&BoardId::default(), &text);
+    let Some((place, index)) = cursor.and_then(|it| Some((it.place_in(None)?, it.index))) else {
+        return Err(Problem::refused(
+            Code::InvalidCursor,
+            "Take the cursor from the previous page's Link header, unchanged, or leave it out \
+             for the first page.",
+        ));
+    };
+    Ok((Selection::Page { rows, after: Some(place) }, reading.not_before(index)))
+}
+
+/// One page, and a link to the next one, which contains `in_link`.
+fn page(
+    board: Board<'_>,
+    index: LogIndex,
+    rows: usize,
+    after: Option<Place>,
+    in_link: &str,
+) -> Response {
+    // One more row than requested shows whether there is a next page.
+    let mut page: Vec<Row<'_>> = match after {
+        None => board.all_time().rows_at(0).take(rows + 1).collect(),
+        Some(place) => board.all_time().rows_after(place).take(rows + 1).collect(),
+    };
+    let has_next = page.len() > rows;
+    page.truncate(rows);
+    let mut response = json(&page.iter().copied().map(RowJson::from).collect::<Vec<_>>());
+    if let (true, Some(last)) = (has_next, page.last()) {
+        let cursor = cursor::encode(board.id(), Cursor::new(last.place, None, index));
+        let link = format!("<player_rankings?limit={rows}&cursor={cursor}{in_link}>; rel=\"next\"");
+        let link = HeaderValue::try_from(link).expect("digits and letters make a header");
+        response.headers_mut().insert(LINK, link);
+    }
+    response
+}
+
+fn one_player(board: Board<'_>, player: &Player) -> Result<Response, Problem> {
+    let unknown = || Problem::refused(Code::UnknownPlayer, format!("{player} has no score yet."));
+    let row = names::row_of(board.all_time(), player).ok_or_else(unknown)?;
+    Ok(json(&PlayerJson { row: row.into(), of: board.all_time().len() }))
+}
+
+fn rows_wanted(params: &mut Params, name: &str, default: i64) -> Result<usize, Problem> {
+    let rows = params.integer(name, 1..=ROWS_MAX)?.unwrap_or(default);
+    Ok(usize::try_from(rows).expect("it was checked against 1 to 1000"))
+}
+
+pub(crate) fn describe(document: &mut Document) {
+    let alice = || RowJson { rank: 1, player: "alice", score: 10 };
+    let rows = json!({ "type": "integer", "minimum": 1, "maximum": ROWS_MAX });
+    document
+        .operation(&routes::TOP_N_SCORES, "topScores", "Get the best players")
+        .query("n", "Number of players; default 10.", &rows)
+        .reads()
+        .answers(StatusCode::OK, "Players, best first", &vec![alice()])
+        .end();
+    let name = json!({ "$ref": "#/components/schemas/Name" });
+    document
+        .operation(
+            &routes::PLAYER_RANKINGS,
+            "playerRankings",
+            "List all players in order, or get one",
+        )
+        .about(
+            "In pages; the header `Link` leads to the next one. With `player`, returns one \
+             player and the number of players.",
+        )
+        .query("limit", "Players per page; default 100.", &rows)
+        .query("cursor", "From the previous page's `Link`.", &json!({ "type": "string" }))
+        .query("player", "Only this player.", &name)
+        .reads()
+        .pages()
+        .refuses(&[Code::InvalidCursor, Code::InvalidName, Code::UnknownPlayer])
+        .answers(StatusCode::OK, "One page, or one player", &Ranked::Page(vec![alice()]))
+        .end();
+}
+
+/// The answer of `/player_rankings`.
+#[derive(Serialize, JsonSchema)]
+#[serde(untagged)]
+#[expect(dead_code, reason = "a player's line is not the example")]
+enum Ranked<'a> {
+    /// A page.
+    Page(Vec<RowJson<'a>>),
+    /// The requested player.
+    Player(PlayerJson<'a>),
+}

@@ -1,0 +1,66 @@
+//! A follower: one client of a ranking. It stores only which step the client received last. The
+//! next message is looked up when the client can receive it.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures_util::stream::{self, StreamExt as _};
+use leaderboard_app_http::body::Body;
+use tokio::sync::watch;
+
+use crate::feeds::feed::{Feed, Resume, Step};
+use crate::feeds::messages;
+use crate::rest::admin::events::Listener;
+
+/// The delay before a client reconnects after its stream has ended: the first value, plus up to the
+/// second one.
+const RETRY_MS: u64 = 250;
+const RETRY_SPREAD_MS: u64 = 750;
+
+/// One client, and what it received last.
+pub(super) struct Follower {
+    feed: Arc<Feed>,
+    steps: watch::Receiver<Arc<Step>>,
+    had: Resume,
+    is_over: bool,
+    _listener: Listener,
+}
+
+impl Follower {
+    pub(super) fn new(
+        feed: Arc<Feed>,
+        steps: watch::Receiver<Arc<Step>>,
+        had: Resume,
+        listener: Listener,
+    ) -> Self {
+        Self { feed, steps, had, is_over: false, _listener: listener }
+    }
+
+    /// The body of a response: the delay for reconnecting, and then all messages. It creates a
+    /// message only when the one before is on its way.
+    pub(super) fn into_body(self) -> Body {
+        // Jitter, so that clients do not return all at once.
+        let spread = raft_env::random() % RETRY_SPREAD_MS;
+        let greeting = messages::retry(RETRY_MS + spread);
+        let messages = stream::iter([greeting]).chain(stream::unfold(self, Self::next));
+        Body::from_stream(messages.map(Ok::<_, Infallible>))
+    }
+
+    /// Waits for the next message; `None` at the end.
+    async fn next(mut self) -> Option<(Bytes, Self)> {
+        while !self.is_over {
+            // The feed lives as long as this follower, so there is always another step.
+            self.steps.changed().await.ok()?;
+            let step = Arc::clone(&self.steps.borrow_and_update());
+            self.is_over = step.is_last;
+            if let Some(message) = self.feed.message_for(self.had, &step).await {
+                self.had = Resume::Step(step.index);
+                if !message.is_empty() {
+                    return Some((message, self));
+                }
+            }
+        }
+        None
+    }
+}

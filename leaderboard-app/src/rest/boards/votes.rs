@@ -1,0 +1,191 @@
+//! `POST /add_vote`.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use http::StatusCode;
+use http::header::IF_MATCH;
+use leaderboard_app_http::body::{Request, Response};
+use leaderboard_app_http::openapi::Document;
+use leaderboard_app_http::routes;
+use leaderboard_app_state::board::Submission;
+use leaderboard_app_state::idempotency::{Idempotency, IdempotencyKey};
+use leaderboard_app_state::log::change::Change;
+use leaderboard_app_state::log::command::{AddVote, Command};
+use leaderboard_app_state::reply::{Outcome, Reply};
+use leaderboard_app_state::types::{BoardId, Player, Score};
+use raft_grpc::LogPosition;
+use schemars::JsonSchema;
+use serde::Serialize;
+use serde_json::json;
+
+use super::names;
+use crate::rest::support::api::Api;
+use crate::rest::support::params::Params;
+use crate::rest::support::problem::{Code, Problem};
+use crate::rest::support::request::{Deadline, Media};
+use crate::rest::support::response::{json, mark_replayed, reflects};
+use crate::rest::support::{memory, request};
+
+/// The score of a vote that sets none.
+const DEFAULT_SCORE: i64 = 1;
+
+#[derive(Serialize, JsonSchema)]
+#[schemars(rename = "CountedVote")]
+struct Added<'a> {
+    player: &'a str,
+    score: i64,
+    rank: u64,
+    index: u64,
+}
+
+/// Adds to a player's score; responds when the change is committed and applied.
+pub(crate) async fn add_vote(api: Arc<Api>, request: Request) -> Result<Response, Problem> {
+    if request.headers().contains_key(IF_MATCH) {
+        let detail = "/add_vote has no entity tag; use `POST /v1/boards/default/scores`.";
+        return Err(Problem::refused(Code::ConditionFailed, detail));
+    }
+    let (mut vote, deadline) = read_vote(request, api.request_timeout).await?;
+    vote.player = names::for_one(&api, deadline, vote.player).await?;
+    let fingerprint = vote.fingerprint();
+    if let Some(idempotency) = &mut vote.idempotency {
+        idempotency.fingerprint = fingerprint;
+    }
+    let has_key = vote.idempotency.is_some();
+    let player = vote.player.clone();
+    let score = Submission { player: player.as_str(), score: vote.delta, metadata: None };
+    let change = Change::Submit { board: vote.board.as_str(), season: None, scores: vec![score] };
+    let key = vote.idempotency.as_ref().map(|idempotency| &idempotency.key);
+    let _admitted = memory::admit(&api, &change, key, deadline).await?;
+    let command = Command::AddVote(vote).encode();
+    let applied = api.raft.propose_within(command, deadline.left()).await;
+    let applied = applied.map_err(|error| Problem::of_write(&error, has_key))?;
+    let reply = Reply::decode(&applied.response);
+    let reply = reply.map_err(|error| Problem::unreadable_reply(error, has_key))?;
+    answer(&player, reply).map_err(|refusal| refusal.recorded_if(has_key))
+}
+
+/// Parses a vote and its deadline; `timeout` is for requests that set none.
+pub(crate) async fn read_vote(
+    request: Request,
+    timeout: Duration,
+) -> Result<(AddVote, Deadline), Problem> {
+    let (head, body) = request.into_parts();
+    let deadline = Deadline::of(&head.headers, timeout)?;
+    let key = request::idempotency_key(&head.headers)?;
+    let media = Media::of(&head.headers)?;
+    let mut params = Params::new(&["player", "score"]);
+    params.add_query(head.uri.query())?;
+    let body = request::read_body(&head.headers, body, deadline).await?;
+    match media {
+        Media::Json => params.add_json(&body)?,
+        Media::Form => params.add_form(&body)?,
+        Media::Undeclared if body.is_empty() => {}
+        Media::Undeclared => {
+            return Err(Problem::refused(
+                Code::UnsupportedMediaType,
+                "The body has no Content-Type; send `Content-Type: application/json` with it.",
+            ));
+        }
+    }
+    Ok((vote_of(params, key)?, deadline))
+}
+
+fn vote_of(mut params: Params, key: Option<IdempotencyKey>) -> Result<AddVote, Problem> {
+    let Some(player) = player_of(&mut params)? else {
+        return Err(Problem::refused(Code::MissingParameter, "`player` is missing."));
+    };
+    let bounds = Score::MIN.get()..=Score::MAX.get();
+    let delta = params.integer("score", bounds)?.unwrap_or(DEFAULT_SCORE);
+    let delta = Score::new(delta).expect("it was checked against the bounds of a score");
+    let mut vote = AddVote { board: BoardId::default(), player, delta, idempotency: None };
+    let fingerprint = vote.fingerprint();
+    vote.idempotency = key.map(|key| Idempotency { key, fingerprint });
+    Ok(vote)
+}
+
+/// The parameter `player`, if it was given.
+pub(crate) fn player_of(params: &mut Params) -> Result<Option<Player>, Problem> {
+    let Some(name) = params.text("player")? else { return Ok(None) };
+    Player::new(&name)
+        .map(Some)
+        .map_err(|error| Problem::refused(Code::InvalidName, format!("`player` {error}.")))
+}
+
+fn answer(player: &Player, reply: Reply) -> Result<Response, Problem> {
+    let Reply { position, replayed, outcome } = reply;
+    let receipt = match outcome {
+        Outcome::Added(receipt) => receipt,
+        refusal => return Err(refused(player, refusal, position, replayed)),
+    };
+    let mut response = json(&Added {
+        player: player.as_str(),
+        score: receipt.score.get(),
+        rank: receipt.rank,
+        index: position.index.0,
+    });
+    reflects(&mut response, position);
+    if replayed {
+        mark_replayed(&mut response);
+    }
+    Ok(response)
+}
+
+/// The refusal of the state machine; nothing was added.
+fn refused(player: &Player, why: Outcome, position: LogPosition, replayed: bool) -> Problem {
+    let (code, detail) = match why {
+        Outcome::OutOfBounds { score, delta } => (
+            Code::ScoreOutOfBounds,
+            format!("{player} has {score}; adding {delta} would exceed the bounds of the board."),
+        ),
+        Outcome::KeyReused => (
+            Code::IdempotencyKeyReused,
+            "The Idempotency-Key was used for a different vote; use a new one for each vote."
+                .to_owned(),
+        ),
+        Outcome::UnknownBoard => (Code::Internal, "The board does not exist.".to_owned()),
+        _ => {
+            // Nodes of a newer version may have understood the command.
+            let why = "This node does not understand the command: the nodes run different \
+                versions. Upgrade them all";
+            return Problem::unknown(Code::Internal, why, false).decided_at(position, replayed);
+        }
+    };
+    Problem::refused(code, detail).decided_at(position, replayed)
+}
+
+pub(crate) fn describe(document: &mut Document) {
+    let schema = json!({
+        "type": "object",
+        "properties": {
+            "player": { "$ref": "#/components/schemas/Name" },
+            "score": {
+                "type": "integer",
+                "minimum": Score::MIN,
+                "maximum": Score::MAX,
+                "default": DEFAULT_SCORE,
+                "description": "Added to the player's score.",
+            },
+        },
+        "required": ["player"],
+        "additionalProperties": false,
+    });
+    let content = json!({
+        "application/json": { "schema": schema, "example": { "player": "alice", "score": 10 } },
+        "application/x-www-form-urlencoded": { "schema": schema },
+    });
+    document
+        .operation(&routes::ADD_VOTE, "addVote", "Add to a player's score")
+        .about(
+            "Parameters may also be in the query. `GET` is refused, so that opening a link can't add a vote.",
+        )
+        .takes_any(true, &content)
+        .writes()
+        .refuses(&[Code::ConditionFailed, Code::InvalidName, Code::ScoreOutOfBounds])
+        .answers(
+            StatusCode::OK,
+            "The vote counts",
+            &Added { player: "alice", score: 10, rank: 1, index: 7 },
+        )
+        .end();
+}

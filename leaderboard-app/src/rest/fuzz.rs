@@ -1,0 +1,86 @@
+//! Fuzzing of the parsers of a node's requests, without a node: see `../hostile.rs`.
+
+use std::cell::Cell;
+use std::time::Duration;
+
+use hyper::body::Incoming;
+use leaderboard_app_http::body::{Body, Request, Response};
+use leaderboard_app_http::connection::framing::FramingError;
+use leaderboard_app_state::log::command::{AddVote, Command};
+use leaderboard_app_state::types::{Player, Score};
+
+use super::admin::operations;
+use super::boards::{rankings, votes};
+use super::support::problem::Problem;
+use super::support::response::json;
+
+const TIMEOUT: Duration = Duration::from_millis(50);
+
+thread_local! {
+    static VOTES_READ: Cell<u64> = const { Cell::new(0) };
+}
+
+/// The number of votes that this thread has parsed.
+#[cfg(test)]
+pub(crate) fn votes_read() -> u64 {
+    VOTES_READ.get()
+}
+
+/// The response to a request that the gate before the parser has refused.
+pub(crate) fn refuse(refusal: FramingError) -> Response {
+    Problem::of_framing(refusal).render(None)
+}
+
+/// Parses a request like the handler of its path.
+pub(crate) async fn answer(request: http::Request<Incoming>) -> Response {
+    let request = request.map(Body::new);
+    let response = match request.uri().path() {
+        "/add_vote" => vote(request).await,
+        "/top_n_scores" => rankings::read_top(&request, TIMEOUT).map(|(rows, _)| {
+            assert!((1..=1000).contains(&rows), "{rows} rows");
+            json(&rows)
+        }),
+        "/player_rankings" => rankings::read_rankings(&request, TIMEOUT).map(|(asked, _)| {
+            if let rankings::Selection::Page { rows, .. } = asked {
+                assert!((1..=1000).contains(&rows), "{rows} rows");
+            }
+            json(&())
+        }),
+        "/v1/cluster/members" => {
+            operations::read_addition(request, TIMEOUT).await.map(|(addition, _)| {
+                // The note for the other nodes contains the HTTP address, or nothing.
+                let tells = crate::member_metadata::http(&addition.note).is_some();
+                assert!(tells || addition.note.is_empty(), "{}", addition.note);
+                json(&addition.id.get())
+            })
+        }
+        _ => Err(Problem::unknown_path()),
+    };
+    response.unwrap_or_else(|problem| problem.render(None))
+}
+
+/// Checks that an accepted vote is within the limits, survives the log, and is the same vote when
+/// it is sent in the plainest form.
+async fn vote(request: Request) -> Result<Response, Problem> {
+    let (vote, _) = votes::read_vote(request, TIMEOUT).await?;
+    VOTES_READ.set(VOTES_READ.get() + 1);
+    assert!(Player::new(vote.player.as_str()).is_ok(), "{vote:?}");
+    assert!(Score::new(vote.delta.get()).is_some(), "{vote:?}");
+    let command = Command::AddVote(vote.clone());
+    assert_eq!(Command::decode(&command.encode()), Ok(command));
+    let again = votes::read_vote(plain(&vote), TIMEOUT).await;
+    assert_eq!(again.ok().map(|(vote, _)| vote), Some(vote));
+    Ok(json(&()))
+}
+
+fn plain(vote: &AddVote) -> Request {
+    let body = serde_json::json!({ "player": vote.player.as_str(), "score": vote.delta.get() });
+    let mut request = http::Request::builder()
+        .method(http::Method::POST)
+        .uri("/add_vote")
+        .header("content-type", "application/json");
+    if let Some(idempotency) = &vote.idempotency {
+        request = request.header("idempotency-key", idempotency.key.as_str());
+    }
+    request.body(Body::from(body.to_string())).expect("a request of ours")
+}

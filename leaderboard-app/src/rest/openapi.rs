@@ -1,0 +1,107 @@
+//! The description of the whole API: `GET /openapi.json`, and for people `GET /docs`.
+//!
+//! Each module describes its own routes, beside the handlers. A test finds routes without one.
+
+use std::sync::LazyLock;
+
+use leaderboard_app_http::openapi::Document;
+use leaderboard_app_http::routes;
+
+use super::admin::{backup, cluster, events, metrics, operations, reset_time};
+use super::boards;
+use super::boards::{rankings, stream, votes};
+use super::support::page;
+use super::support::router::Routes;
+
+const _: () = assert!(
+    leaderboard_app_http::openapi::NAME_BYTES_MAX == leaderboard_app_state::types::NAME_BYTES_MAX
+);
+
+/// The whole description, as JSON.
+static DOCUMENT: LazyLock<Vec<u8>> =
+    LazyLock::new(|| serde_json::to_vec(&whole().finish()).expect("a JSON value can be written"));
+
+/// Adds the route of the description.
+pub(super) fn routes(routes: Routes) -> Routes {
+    // Made at the first request, so that a start does not wait for it.
+    let serve = LazyLock::new(|| page::served("application/json", &DOCUMENT));
+    routes.file(routes::OPENAPI.pattern, move |request| serve(request))
+}
+
+fn whole() -> Document {
+    let mut document = Document::new();
+    document.tag("Votes", "The board `default`, on which votes add up.");
+    votes::describe(&mut document);
+    rankings::describe(&mut document);
+    document.tag("Boards", "Boards with rules and seasons of their own.");
+    boards::describe(&mut document);
+    stream::describe(&mut document);
+    document.tag("Cluster", "The nodes, and requests for operators.");
+    cluster::describe(&mut document);
+    events::describe_route(&mut document);
+    operations::describe(&mut document);
+    reset_time::describe(&mut document);
+    backup::describe(&mut document);
+    metrics::describe(&mut document);
+    document.tag("Documents", "What people read.");
+    page::describe(&mut document);
+    document
+}
+
+#[cfg(test)]
+mod tests {
+    use leaderboard_app_http::routes::Route;
+    use serde_json::Value;
+
+    use super::*;
+
+    #[test]
+    fn every_route_is_described() {
+        let document = whole();
+        let is_described = |route: &&&Route| {
+            let mut paths = document.paths.iter();
+            let method = route.method.as_str().to_lowercase();
+            paths.any(|(path, methods)| {
+                routes::find(path).pattern == route.pattern && methods.contains_key(&method)
+            })
+        };
+        let missing: Vec<_> = routes::all().iter().filter(|it| !is_described(it)).collect();
+        assert!(missing.is_empty(), "these are not described: {missing:?}");
+        let mut paths = document.paths.keys();
+        assert_eq!(paths.find(|path| routes::find(path).pattern == "unknown"), None, "not there");
+    }
+
+    #[test]
+    fn references_lead_somewhere_and_ids_are_unique() {
+        let whole = whole().finish();
+        let top = &whole["paths"]["/v1/boards/{board}/top"]["get"]["responses"];
+        assert!(top["304"].is_object(), "reads of boards know what a client has");
+        let (mut references, mut ids) = (Vec::new(), Vec::new());
+        collect(&whole, &mut |key, value| match (key, value) {
+            ("$ref", Value::String(target)) => references.push(target.clone()),
+            ("operationId", Value::String(id)) => ids.push(id.clone()),
+            _ => {}
+        });
+        for reference in references {
+            let target = whole.pointer(reference.strip_prefix('#').unwrap());
+            assert!(target.is_some(), "{reference}");
+        }
+        let count = ids.len();
+        ids.sort();
+        ids.dedup();
+        assert_eq!(ids.len(), count, "an operation has the id of another");
+    }
+
+    fn collect(value: &Value, to: &mut impl FnMut(&str, &Value)) {
+        match value {
+            Value::Array(items) => items.iter().for_each(|item| collect(item, to)),
+            Value::Object(members) => {
+                for (key, value) in members {
+                    to(key, value);
+                    collect(value, to);
+                }
+            }
+            _ => {}
+        }
+    }
+}

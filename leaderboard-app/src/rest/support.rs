@@ -1,0 +1,17 @@
+//! What all handlers share: their state, the parsing of requests, reads, writes and refusals.
+
+pub(crate) mod api;
+pub(crate) mod cluster_check;
+pub(crate) mod consistency;
+pub(crate) mod download;
+pub(crate) mod etag;
+pub(crate) mod memory;
+pub(crate) mod page;
+pub(crate) mod params;
+pub(crate) mod path;
+pub(crate) mod problem;
+pub(crate) mod read;
+pub(crate) mod request;
+pub(crate) mod response;
+pub(crate) mod router;
+pub(crate) mod write;

@@ -1,0 +1,84 @@
+//! The state that all handlers share.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use http::HeaderValue;
+use leaderboard_app_state::leaderboard::Leaderboard;
+use raft_grpc::{NodeId, RaftHandle};
+use tokio::sync::{Semaphore, watch};
+
+use super::memory;
+use crate::feeds::streams::Streams;
+use crate::member_metadata;
+use crate::tasks::disk_space::DiskRoom;
+use crate::tasks::erasure::Erasure;
+use crate::tasks::summary;
+
+/// A node, as its handlers see it.
+pub(crate) struct Api {
+    pub(crate) raft: RaftHandle<Leaderboard>,
+    pub(crate) node: NodeId,
+    /// HTTP addresses of members that do not report their own, from this node's configuration.
+    pub(crate) http_peers: BTreeMap<NodeId, String>,
+    /// The maximum number of boards that clients may create.
+    pub(crate) boards_max: usize,
+    /// The time limit of a request that sets none.
+    pub(crate) request_timeout: Duration,
+    /// True when the node begins to stop: it is no longer ready, so balancers stop using it.
+    pub(crate) stopping: watch::Sender<bool>,
+    /// Slots for clients that listen to its events.
+    pub(crate) listeners: Arc<Semaphore>,
+    /// Slots for clients that take backups.
+    pub(crate) backups: Arc<Semaphore>,
+    /// Slots for clients that export boards.
+    pub(crate) exports: Arc<Semaphore>,
+    /// The boards that clients follow.
+    pub(crate) streams: Arc<Streams>,
+    /// The free space on the disk.
+    pub(crate) disk: DiskRoom,
+    /// The bound on memory.
+    pub(crate) memory: memory::Memory,
+    /// The newest version of commands that all members have been seen to know.
+    pub(crate) commands: AtomicU32,
+    /// The id of the cluster as a header, once it is known. It never changes.
+    pub(crate) cluster_id: OnceLock<HeaderValue>,
+    /// Erases removed persons from the disk.
+    pub(crate) erasure: Erasure,
+    pub(crate) summaries: summary::Summaries,
+}
+
+impl Api {
+    pub(crate) fn is_stopping(&self) -> bool {
+        *self.stopping.borrow()
+    }
+
+    pub(crate) fn cluster_id(&self) -> Option<&HeaderValue> {
+        self.cluster_id.get().or_else(|| {
+            let id = id_text(self.raft.status().cluster_id?.get());
+            Some(self.cluster_id.get_or_init(|| id.try_into().expect("hexadecimal digits")))
+        })
+    }
+
+    /// Whether all members know this version of commands. An older node would stop at the first one.
+    pub(crate) fn all_know(&self, version: u32) -> bool {
+        if self.commands.load(Ordering::Relaxed) >= version {
+            return true;
+        }
+        let (addresses, membership) = (self.raft.addresses(), self.raft.status().raft.membership);
+        let knows =
+            |id| addresses.get(&id).is_some_and(|(_, it)| member_metadata::commands(it) >= version);
+        let all = membership.contains(self.node) && membership.nodes().all(knows);
+        if all {
+            self.commands.fetch_max(version, Ordering::Relaxed);
+        }
+        all
+    }
+}
+
+/// The id of a cluster or of a directory, as the API shows it.
+pub(crate) fn id_text(id: u128) -> String {
+    format!("{id:032x}")
+}

@@ -1,0 +1,139 @@
+//! Exports and backups: files that a thread writes as fast as the client reads. Each keeps its
+//! version of the data in memory, so their number and their time are limited.
+
+use std::io::{self, Write};
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::stream;
+use leaderboard_app_http::body::Body;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
+use tokio::time::{Instant, timeout_at};
+
+use super::api::Api;
+use super::problem::{Code, Problem};
+
+/// Log filters depend on this name.
+const LOG_TARGET: &str = "leaderboard_app::rest::download";
+
+/// A download may take this long, and a second more for each [`BYTES_PER_SECOND_MIN`].
+const GRACE: Duration = Duration::from_secs(60);
+const BYTES_PER_SECOND_MIN: u32 = 64 << 10;
+
+/// Maximum number of pieces that wait for a client; each has about 64 KiB.
+const PIECES_MAX: usize = 2;
+
+/// The permission for one download.
+pub(crate) struct Slot(OwnedSemaphorePermit);
+
+impl Slot {
+    /// Takes one of `max` slots. The first is there also when memory is full; each further one needs
+    /// room for a copy of the boards.
+    pub(crate) fn take(
+        api: &Api,
+        slots: &Arc<Semaphore>,
+        max: usize,
+        what: &str,
+    ) -> Result<Self, Problem> {
+        let busy = max - slots.available_permits();
+        let detail = match Arc::clone(slots).try_acquire_owned() {
+            Ok(slot) if api.memory.has_room_for_copies(busy) => return Ok(Self(slot)),
+            Ok(_) => format!("This node has no memory for more {what} at once than {busy}."),
+            Err(_) => format!("{max} {what} are in progress at this node."),
+        };
+        Err(Problem::try_again(Code::Overloaded, detail))
+    }
+
+    /// A body with the bytes of `write`.
+    pub(crate) fn send(
+        self,
+        write: impl FnOnce(&mut dyn Write) -> io::Result<()> + Send + 'static,
+    ) -> Body {
+        body_within(GRACE, move |to| {
+            let Self(_slot) = self;
+            write(to)
+        })
+    }
+}
+
+/// A body that fails unless it is complete, so that no client takes a part for the whole file.
+fn body_within(
+    grace: Duration,
+    write: impl FnOnce(&mut dyn Write) -> io::Result<()> + Send + 'static,
+) -> Body {
+    let (to_relay, written) = mpsc::channel(1);
+    let (to_client, pieces) = mpsc::channel(PIECES_MAX);
+    let writing = raft_env::task::spawn_blocking(move || write(&mut Pieces(to_relay)));
+    let (complete, is_complete) = oneshot::channel();
+    tokio::spawn(async move {
+        if relay(written, to_client, grace).await && matches!(writing.await, Ok(Ok(()))) {
+            let _ = complete.send(());
+        }
+    });
+    Body::from_stream(stream::try_unfold((pieces, is_complete), |(mut pieces, end)| async {
+        match pieces.recv().await {
+            Some(piece) => Ok(Some((piece, (pieces, end)))),
+            None => end.await.map(|()| None),
+        }
+    }))
+}
+
+/// Passes on all pieces. Returns false if the client has left, or is too slow.
+async fn relay(mut from: mpsc::Receiver<Bytes>, to: mpsc::Sender<Bytes>, grace: Duration) -> bool {
+    let mut deadline = Instant::now() + grace;
+    while let Some(piece) = from.recv().await {
+        deadline += Duration::from_secs(piece.len() as u64) / BYTES_PER_SECOND_MIN;
+        match timeout_at(deadline, to.send(piece)).await {
+            Ok(Ok(())) => {}
+            Ok(Err(_)) => return false,
+            Err(_) => {
+                tracing::warn!(target: LOG_TARGET, "a client reads an export or backup too slowly, and is cut off");
+                return false;
+            }
+        }
+    }
+    true
+}
+
+/// Blocks the writing thread until the client accepts more.
+struct Pieces(mpsc::Sender<Bytes>);
+
+impl Write for Pieces {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let sent = raft_env::task::blocking_send(&self.0, Bytes::copy_from_slice(bytes));
+        sent.map_err(|_| io::Error::from(io::ErrorKind::BrokenPipe))?;
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use http_body_util::BodyExt as _;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn download_past_its_deadline_frees_its_data_and_fails() {
+        let (data, freed) = oneshot::channel::<()>();
+        let body = body_within(Duration::ZERO, move |to| {
+            let _data = data;
+            loop {
+                to.write_all(b"line")?;
+            }
+        });
+        freed.await.unwrap_err();
+        body.collect().await.unwrap_err();
+    }
+
+    #[tokio::test]
+    async fn download_is_whole_only_if_all_was_written() {
+        let whole = body_within(GRACE, |to| (0..9).try_for_each(|_| to.write_all(b"a")));
+        assert_eq!(whole.collect().await.unwrap().to_bytes(), "aaaaaaaaa");
+        body_within(GRACE, |_| Err(io::ErrorKind::Other.into())).collect().await.unwrap_err();
+    }
+}

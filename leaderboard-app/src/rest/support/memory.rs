@@ -1,0 +1,361 @@
+//! The bound on memory: admission control for writes that make the state grow.
+//!
+//! Every node holds the whole state, so each applies the smallest limit of all members. It does so
+//! before a write enters the log, and so replicas stay equal. Like `disk_full`, the refusal is not
+//! recorded under the idempotency key: the same request works when there is room.
+
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, Mutex, MutexGuard, Once, PoisonError};
+use std::time::Duration;
+
+use leaderboard_app_state::idempotency::{IdempotencyKey, SMALL_MAX};
+use leaderboard_app_state::log::change::Change;
+use leaderboard_app_state::memory::{Footprint, Growth};
+use raft_grpc::{Consistency, NodeConfig};
+use schemars::JsonSchema;
+use serde::Serialize;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::time::Instant;
+
+use super::api::Api;
+use super::problem::{Code, Problem};
+use super::request::Deadline;
+use crate::member_metadata;
+
+mod keys;
+mod limit;
+
+/// Log filters depend on this name.
+const LOG_TARGET: &str = "leaderboard_app::rest::memory";
+
+/// How often the state is measured, apart from writes near the limit.
+const INTERVAL: Duration = Duration::from_secs(1);
+/// With more boards, refused writes wait for that measurement: each of their own would delay heartbeats.
+const MEASURED_BOARDS_MAX: usize = 1000;
+/// The room for the program, its threads, connections and buffers.
+const BASE_BYTES: u64 = 48 << 20;
+/// The memory of a new line with its name, and that of a new board, roughly.
+const LINE_BYTES: usize = 160;
+const BOARD_BYTES: usize = 10 << 10;
+/// A node admits writes for this fraction of the free memory before it measures again: the other
+/// nodes admit some too, and a score may count in several rankings.
+const UNMEASURED_SHARE: u64 = 32;
+/// An import keeps the rows of its file until all are decided, about 20 MiB at most. A node runs one
+/// for each so many bytes of its limit, up to a maximum.
+const LIMIT_PER_IMPORT: u64 = 256 << 20;
+const IMPORTS_MAX: u64 = 8;
+
+/// The memory of a node.
+#[derive(Clone, Copy, Debug, Default, Serialize, JsonSchema)]
+#[schemars(rename = "Memory")]
+pub(crate) struct Usage {
+    /// The memory that the node may need: for the state, copies of the boards, the log and buffers.
+    pub(crate) used_bytes: u64,
+    /// The smallest `--memory-max` of all members.
+    pub(crate) max_bytes: u64,
+    /// Whether writes that add players or boards are refused.
+    pub(crate) full: bool,
+}
+
+impl Usage {
+    const fn free_bytes(self) -> u64 {
+        self.max_bytes.saturating_sub(self.used_bytes)
+    }
+
+    /// Whether there is room for a write, beside others that will need `pending` bytes.
+    const fn admits(self, growth: Growth, pending: u64) -> bool {
+        match growth {
+            Growth::None => true,
+            // These may take a part of the room for copies.
+            Growth::Update => {
+                self.used_bytes + pending < self.max_bytes.saturating_add(self.max_bytes / 8)
+            }
+            Growth::New => pending < self.free_bytes(),
+        }
+    }
+}
+
+/// The limit of this node, and how much of it is used.
+#[derive(Debug)]
+pub(crate) struct Memory {
+    own_max: u64,
+    /// The most bytes of commands in the log.
+    log_bytes: u64,
+    last: Mutex<(Usage, Footprint)>,
+    /// How many bytes writes may need before the next one measures the state.
+    credit: AtomicU64,
+    /// How many bytes the writes in progress may need.
+    pending: AtomicU64,
+    imports: Arc<Semaphore>,
+}
+
+/// A write in progress, until it is dropped.
+pub(crate) struct Admitted<'a> {
+    memory: &'a Memory,
+    bytes: u64,
+}
+
+impl Drop for Admitted<'_> {
+    fn drop(&mut self) {
+        self.memory.pending.fetch_sub(self.bytes, Relaxed);
+    }
+}
+
+/// The memory that boards of this size need: a snapshot that is written or received can be a second
+/// copy, and a backup a third.
+const fn with_copies(bytes: u64) -> u64 {
+    bytes * 3
+}
+
+/// The most bytes of log after the last snapshot, and before it, that fit a limit.
+const fn log_within(max: u64) -> (u64, u64) {
+    (max / 16 + 1, max / 32 + 1)
+}
+
+impl Memory {
+    /// Takes the given limit or that of the system, shortens the log to fit it, and tells it to the
+    /// other nodes.
+    pub(crate) fn fit(max: Option<u64>, raft: &mut NodeConfig) -> Self {
+        let own_max = max.unwrap_or_else(limit::of_system);
+        let (after, before) = log_within(own_max);
+        raft.snapshot_after_bytes = raft.snapshot_after_bytes.min(after);
+        raft.snapshot_after_bytes_max = raft.snapshot_after_bytes_max.min(after);
+        raft.trailing_bytes_max = raft.trailing_bytes_max.min(before);
+        raft.note = member_metadata::with_memory_max(&raft.note, own_max);
+        let after = raft.snapshot_after_bytes.max(raft.snapshot_after_bytes_max);
+        let usage = Usage { max_bytes: own_max, ..Usage::default() };
+        Self {
+            own_max,
+            log_bytes: after + raft.trailing_bytes_max,
+            last: Mutex::new((usage, Footprint::default())),
+            credit: AtomicU64::new(0),
+            pending: AtomicU64::new(0),
+            imports: Arc::new(Semaphore::new(
+                (own_max / LIMIT_PER_IMPORT).clamp(1, IMPORTS_MAX) as usize
+            )),
+        }
+    }
+
+    fn last(&self) -> MutexGuard<'_, (Usage, Footprint)> {
+        self.last.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The result of the last measurement.
+    pub(crate) fn usage(&self) -> Usage {
+        self.last().0
+    }
+
+    /// A slot for an import, until it is dropped.
+    pub(crate) fn import_slot(&self) -> Result<OwnedSemaphorePermit, Problem> {
+        Arc::clone(&self.imports).try_acquire_owned().map_err(|_| {
+            let detail = "This node runs as many imports as its memory allows.";
+            Problem::try_again(Code::Overloaded, detail.to_owned())
+        })
+    }
+
+    /// Whether old idempotency keys should go. That begins well before writes are refused.
+    fn is_short_for_keys(&self) -> bool {
+        let (usage, Footprint { keys, large_keys, .. }) = *self.last();
+        keys - large_keys > usage.max_bytes / 32 && usage.free_bytes() < usage.max_bytes / 8
+    }
+
+    /// Whether idempotency keys have taken the room of a copy of the boards. Those of large requests
+    /// are never trimmed, so they stop only other large requests.
+    fn is_full_of_keys(&self, is_large: bool) -> bool {
+        let (Usage { used_bytes, max_bytes, .. }, footprint) = *self.last();
+        let keys = footprint.keys - if is_large { 0 } else { footprint.large_keys };
+        keys > max_bytes / 8 && used_bytes - footprint.boards >= max_bytes
+    }
+
+    /// Whether the free memory holds this many more copies of the boards.
+    pub(crate) fn has_room_for_copies(&self, copies: usize) -> bool {
+        let (usage, footprint) = *self.last();
+        footprint.boards * copies as u64 <= usage.free_bytes()
+    }
+}
+
+/// Records the size of the state.
+fn measured(api: &Api, footprint: Footprint) -> Usage {
+    let (memory, members) = (&api.memory, api.raft.status().raft.membership);
+    let notes = api.raft.addresses().into_iter();
+    let others = notes.filter(|(id, _)| *id != api.node && members.contains(*id));
+    let limits = others.filter_map(|(_, (_, note))| member_metadata::memory_max(&note));
+    let max_bytes = limits.fold(memory.own_max, u64::min);
+    let (after, before) = log_within(max_bytes);
+    let log = memory.log_bytes.min(after + before) * 3 / 2;
+    let base = BASE_BYTES.min(max_bytes / 2);
+    let used_bytes = base + log + with_copies(footprint.boards) + footprint.keys;
+    let usage = Usage { used_bytes, max_bytes, full: used_bytes >= max_bytes };
+    *memory.last() = (usage, footprint);
+    let free = usage.free_bytes().saturating_sub(memory.pending.load(Relaxed));
+    memory.credit.store(free / UNMEASURED_SHARE, Relaxed);
+    usage
+}
+
+/// Lets a write proceed, unless it needs memory that is not there. Keep the result until the write
+/// is decided.
+pub(crate) async fn admit<'a>(
+    api: &'a Api,
+    change: &Change<'_>,
+    key: Option<&IdempotencyKey>,
+    deadline: Deadline,
+) -> Result<Admitted<'a>, Problem> {
+    let (memory, bytes) = (&api.memory, with_copies(size_of_growth(change) as u64));
+    let admitted = |bytes| {
+        memory.pending.fetch_add(bytes, Relaxed);
+        Ok(Admitted { memory, bytes })
+    };
+    if memory.credit.fetch_update(Relaxed, Relaxed, |left| left.checked_sub(bytes)).is_ok() {
+        return admitted(bytes);
+    }
+    let read = async |consistency| {
+        api.raft.read_within(consistency, deadline.left()).await.map_err(Problem::of_read)
+    };
+    // Deletions go on under a key too.
+    let adds_key =
+        key.is_some() && matches!(change, Change::Submit { .. } | Change::SetScore { .. });
+    let is_large = matches!(change, Change::Submit { scores, .. } if scores.len() > SMALL_MAX);
+    let lacks_room_for_key = || adds_key && memory.is_full_of_keys(is_large);
+    if memory.usage().full
+        && !lacks_room_for_key()
+        && read(Consistency::Stale).await?.growth_by(change) == Growth::None
+    {
+        return admitted(0);
+    }
+    // A node that lags would miss players, deletions, and an earlier try of this write.
+    let (growth, footprint) = {
+        let state = read(Consistency::Linearizable).await?;
+        if key.is_some_and(|key| state.keys().knows(key)) {
+            return admitted(0);
+        }
+        let (usage, last) = *memory.last();
+        let is_costly = usage.full && state.boards().nth(MEASURED_BOARDS_MAX).is_some();
+        (state.growth_by(change), if is_costly { last } else { state.footprint() })
+    };
+    let usage = measured(api, footprint);
+    let fits = usage.admits(growth, memory.pending.load(Relaxed));
+    let (what, advice) = if !fits
+        && (footprint.keys <= with_copies(footprint.boards) || !memory.is_short_for_keys())
+    {
+        let has_many_keys = footprint.keys > usage.max_bytes / 8;
+        (if has_many_keys { "boards and idempotency keys" } else { "boards" }, "Delete a board")
+    } else if lacks_room_for_key() && is_large && footprint.large_keys > usage.max_bytes / 16 {
+        ("idempotency keys", "Send at most 20 scores at once")
+    } else if lacks_room_for_key() || !fits {
+        ("idempotency keys", "Try later, when old ones have been dropped")
+    } else {
+        return admitted(if growth == Growth::None { 0 } else { bytes });
+    };
+    let detail = format!(
+        "Nothing was added: {what} fill the {} MiB that the smallest node may use. {advice}, or \
+         raise `--memory-max`.",
+        usage.max_bytes >> 20
+    );
+    Err(Problem::refused(Code::MemoryFull, detail))
+}
+
+/// The memory that a change takes if all that it names is new.
+fn size_of_growth(change: &Change<'_>) -> usize {
+    let scores = match change {
+        Change::Submit { scores, .. } => &scores[..],
+        Change::SetScore { score, .. } => std::slice::from_ref(score),
+        Change::SetBoard { .. } => return BOARD_BYTES,
+        _ => &[],
+    };
+    scores.iter().map(|score| LINE_BYTES + score.metadata.map_or(0, str::len)).sum()
+}
+
+/// Measures the state regularly, reports the result and has old keys trimmed, until the node stops.
+pub(crate) async fn watch(api: Arc<Api>) {
+    describe();
+    let (mut stopping, mut was_full) = (api.stopping.subscribe(), false);
+    let mut ages = keys::Ages::default();
+    loop {
+        let state = api.raft.read_within(Consistency::Stale, INTERVAL).await;
+        if let Ok((footprint, applied)) = state.map(|state| (state.footprint(), state.applied())) {
+            let Usage { used_bytes, max_bytes, full } = measured(&api, footprint);
+            metrics::gauge!("leaderboard_memory_used_bytes").set(used_bytes as f64);
+            metrics::gauge!("leaderboard_memory_max_bytes").set(max_bytes as f64);
+            metrics::gauge!("leaderboard_memory_full").set(u8::from(full));
+            match (std::mem::replace(&mut was_full, full), full) {
+                (false, true) => tracing::warn!(
+                    target: LOG_TARGET, used_bytes,
+                    max_bytes,
+                    own_max_bytes = api.memory.own_max,
+                    "memory is full, so new players and boards are refused: delete a board, or \
+                     raise the smallest --memory-max of the nodes"
+                ),
+                (true, false) => {
+                    tracing::info!(target: LOG_TARGET, used_bytes, max_bytes, "memory has room again")
+                }
+                _ => {}
+            }
+            if let Some(old) = ages.see(Instant::now(), applied.index) {
+                keys::trim(&api, old).await;
+            }
+        }
+        if tokio::time::timeout(INTERVAL, stopping.wait_for(|stopping| *stopping)).await.is_ok() {
+            return;
+        }
+    }
+}
+
+fn describe() {
+    static ONCE: Once = Once::new();
+    ONCE.call_once(|| {
+        metrics::describe_gauge!(
+            "leaderboard_memory_used_bytes",
+            metrics::Unit::Bytes,
+            "Memory that the node may need for the state, copies of the boards, the log and buffers"
+        );
+        metrics::describe_gauge!(
+            "leaderboard_memory_max_bytes",
+            metrics::Unit::Bytes,
+            "The smallest --memory-max of all members"
+        );
+        metrics::describe_gauge!(
+            "leaderboard_memory_full",
+            "1 while writes that add players or boards are refused"
+        );
+    });
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use raft_grpc::NodeId;
+
+    use super::*;
+
+    fn memory(max: u64) -> Memory {
+        let (id, listen) = (NodeId::new(1).unwrap(), "127.0.0.1:0".parse().unwrap());
+        Memory::fit(Some(max), &mut NodeConfig::new("c", id, "unused", listen, BTreeMap::new()))
+    }
+
+    #[test]
+    fn imports_at_once_follow_the_limit() {
+        for (max, count) in [(200 << 20, 1), (1 << 30, 4), (u64::MAX, 8)] {
+            let memory = memory(max);
+            let slots: Vec<_> = (0..count).map(|_| memory.import_slot().unwrap()).collect();
+            assert_eq!(memory.import_slot().unwrap_err().parts().0, Code::Overloaded);
+            drop(slots);
+            assert!(memory.import_slot().is_ok());
+        }
+    }
+
+    #[test]
+    fn keys_that_stop_small_updates_are_trimmed_and_none_without_pressure() {
+        let memory = memory(200);
+        for (boards, small, large_keys) in
+            (0..60).flat_map(|b| (0..200).flat_map(move |s| [0, 20, 64].map(|l| (b, s, l))))
+        {
+            let footprint = Footprint { boards, keys: small + large_keys, large_keys };
+            let used_bytes = 76 + with_copies(boards) + footprint.keys;
+            *memory.last() = (Usage { used_bytes, max_bytes: 200, full: false }, footprint);
+            assert!(!memory.is_full_of_keys(false) || memory.is_short_for_keys());
+            assert!(!memory.is_short_for_keys() || used_bytes > 175 && small > 6);
+        }
+    }
+}

@@ -1,0 +1,75 @@
+//! Serves the static [files](crate::files).
+
+use bytes::Bytes;
+use http::header::{CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE, ETAG, REFERRER_POLICY};
+use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
+use leaderboard_app_http::body::{Body, Request, Response};
+use leaderboard_app_http::openapi::Document;
+use xxhash_rust::xxh3::xxh3_128;
+
+use super::etag;
+use super::etag::IfNoneMatch;
+use super::router::Routes;
+use crate::files::{FILES, HTML, MARKDOWN};
+
+/// The content security policy: only our own files, no inline code, no frames.
+const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; \
+                      connect-src 'self'; base-uri 'none'; form-action 'self'; \
+                      frame-ancestors 'none'";
+const CROSS_ORIGIN_OPENER_POLICY: HeaderName =
+    HeaderName::from_static("cross-origin-opener-policy");
+
+/// Adds a route for each file.
+pub(crate) fn routes(routes: Routes) -> Routes {
+    FILES
+        .iter()
+        .fold(routes, |routes, file| routes.file(file.path, served(file.media_type, file.content)))
+}
+
+/// Responds with a file.
+pub(crate) fn served(
+    media_type: &'static str,
+    content: &'static [u8],
+) -> impl Fn(&Request) -> Response + Send + Sync + 'static {
+    let tag = etag::tag(&format!("{:032x}", xxh3_128(content)));
+    move |request| file(media_type, content, &tag, request.headers())
+}
+
+pub(crate) fn describe(document: &mut Document) {
+    for (path, media_type, id, summary) in [
+        ("/", HTML, "page", "Page for players"),
+        ("/cluster", HTML, "clusterPage", "Page for operators"),
+        ("/docs", HTML, "reference", "This reference, for people"),
+        ("/openapi.json", "application/json", "openapi", "This reference, as OpenAPI"),
+        ("/docs/errors.md", MARKDOWN, "docsErrors", "Errors"),
+        ("/docs/freshness.md", MARKDOWN, "docsFreshness", "How recent a read is"),
+        ("/docs/protection.md", MARKDOWN, "docsProtection", "Security"),
+        ("/docs/stream.md", MARKDOWN, "docsStream", "Event streams"),
+    ] {
+        document.file(path, id, summary).file(media_type);
+    }
+}
+
+/// The file, or 304 if the browser has this very content.
+fn file(
+    media_type: &'static str,
+    content: &'static [u8],
+    tag: &HeaderValue,
+    asked: &HeaderMap,
+) -> Response {
+    let known = IfNoneMatch::of(asked).has(tag);
+    let body = if known { Body::empty() } else { Body::from(Bytes::from_static(content)) };
+    let mut response = Response::new(body);
+    if known {
+        *response.status_mut() = StatusCode::NOT_MODIFIED;
+    }
+    let headers = response.headers_mut();
+    headers.insert(CONTENT_TYPE, HeaderValue::from_static(media_type));
+    headers.insert(ETAG, tag.clone());
+    // Browsers keep the file, but revalidate it, so that a new binary shows its new page at once.
+    headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-cache"));
+    headers.insert(CONTENT_SECURITY_POLICY, HeaderValue::from_static(POLICY));
+    headers.insert(REFERRER_POLICY, HeaderValue::from_static("no-referrer"));
+    headers.insert(CROSS_ORIGIN_OPENER_POLICY, HeaderValue::from_static("same-origin"));
+    response
+}

@@ -1,0 +1,236 @@
+//! Reads of a board: as fresh as requested, with the log index that the response reflects, and
+//! without a body if the client has the same response already. See `docs/freshness.md`.
+
+use std::time::Duration;
+
+use http::header::{CACHE_CONTROL, ETAG};
+use http::{HeaderMap, HeaderValue, StatusCode};
+use leaderboard_app_http::body::{Body, Request, Response};
+use leaderboard_app_http::headers::{CONSISTENCY, RAFT_MIN_INDEX};
+use leaderboard_app_state::board::Board;
+use leaderboard_app_state::leaderboard::Leaderboard;
+use leaderboard_app_state::types::BoardId;
+use raft_grpc::{Consistency, LogIndex, LogPosition, ReadGuard, RoleKind};
+
+use super::api::Api;
+use super::consistency::Level;
+use super::etag;
+use super::etag::IfNoneMatch;
+use super::params::Params;
+use super::problem::{Code, Problem};
+use super::request::{Deadline, single};
+use super::response::reflects;
+
+/// The parameter that names a level; all reads of boards allow it.
+pub(crate) const PARAMETER: &str = "consistency";
+
+/// Parses the parameter `consistency` or the header `Consistency`; if both are given, they must
+/// agree.
+fn level_of(headers: &HeaderMap, params: &mut Params) -> Result<Level, Problem> {
+    let wrong = |place: &str, code| {
+        let names = Level::ALL.map(Level::name).join(", ");
+        Problem::refused(code, format!("{place} must be one of: {names}."))
+    };
+    let header = single(headers, &CONSISTENCY)?.map(|name| {
+        Level::named(name).ok_or_else(|| wrong("The header Consistency", Code::InvalidHeader))
+    });
+    let parameter = params
+        .text(PARAMETER)?
+        .map(|name| Level::named(&name).ok_or_else(|| wrong("`consistency`", Code::OutOfRange)));
+    match (header.transpose()?, parameter.transpose()?) {
+        (Some(header), Some(parameter)) if header != parameter => {
+            let (header, parameter) = (header.name(), parameter.name());
+            let detail = format!(
+                "The header Consistency says {header}, the parameter `consistency` {parameter}."
+            );
+            Err(Problem::refused(Code::ConflictingParameters, detail))
+        }
+        (header, parameter) => Ok(header.or(parameter).unwrap_or_default()),
+    }
+}
+
+/// An index that the answer must reflect.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Least {
+    index: LogIndex,
+    /// The cluster has reported this index, so its newest state includes it. If it does not, the
+    /// index is from an earlier history of the cluster, and waiting for it would be useless.
+    seen: bool,
+}
+
+impl Least {
+    /// Parses the header `Raft-Min-Index`: `7`, or `7;seen`.
+    fn of(headers: &HeaderMap) -> Result<Option<Self>, Problem> {
+        let Some(text) = single(headers, &RAFT_MIN_INDEX)? else { return Ok(None) };
+        let (digits, seen) = match text.strip_suffix(";seen") {
+            Some(digits) => (digits, true),
+            None => (text, false),
+        };
+        let index = digits.bytes().all(|byte| byte.is_ascii_digit()).then(|| digits.parse().ok());
+        let Some(index) = index.flatten() else {
+            return Err(Problem::refused(
+                Code::InvalidHeader,
+                "Raft-Min-Index must be a log index, as in the header Raft-Index of an answer; \
+                 `;seen` may follow.",
+            ));
+        };
+        Ok(Some(Self { index: LogIndex(index), seen }))
+    }
+}
+
+/// The index that the response must reflect, if the request sets one.
+pub(crate) fn least_index(headers: &HeaderMap) -> Result<Option<LogIndex>, Problem> {
+    Ok(Least::of(headers)?.map(|least| least.index))
+}
+
+/// The options that all reads have in common.
+#[derive(Debug)]
+pub(crate) struct Reading {
+    level: Level,
+    least: Option<Least>,
+    deadline: Deadline,
+    known: IfNoneMatch,
+}
+
+impl Reading {
+    /// Parses the headers and the parameter [`PARAMETER`], which
+    /// `params` must allow; `timeout` is for requests that set none.
+    pub(crate) fn of(
+        request: &Request,
+        params: &mut Params,
+        timeout: Duration,
+    ) -> Result<Self, Problem> {
+        let headers = request.headers();
+        let deadline = Deadline::of(headers, timeout)?;
+        let (level, least) = (level_of(headers, params)?, Least::of(headers)?);
+        // With other methods, the header is a condition, not a question (RFC 9110 §13.1.2).
+        let known = if request.method().is_safe() {
+            IfNoneMatch::of(headers)
+        } else {
+            IfNoneMatch::default()
+        };
+        Ok(Self { level, least, deadline, known })
+    }
+
+    /// The same, for a request that continues a response which reflected `index`.
+    pub(crate) fn not_before(self, index: LogIndex) -> Self {
+        match self.least {
+            Some(least) if least.index >= index => self,
+            _ => Self { least: Some(Least { index, seen: true }), ..self },
+        }
+    }
+
+    /// The same, but always with a body: the tag of the board does not cover all of it.
+    pub(crate) fn whole(self) -> Self {
+        Self { known: IfNoneMatch::default(), ..self }
+    }
+
+    /// The parameter for links that should be answered in the same way.
+    pub(crate) fn in_link(&self) -> String {
+        match self.level {
+            Level::Linearizable => String::new(),
+            level => format!("&{PARAMETER}={}", level.name()),
+        }
+    }
+
+    /// Waits until this node is fresh enough. The returned level is that of the state, which may be
+    /// stricter than requested.
+    pub(crate) async fn state<'a>(
+        &self,
+        api: &'a Api,
+    ) -> Result<(ReadGuard<'a, Leaderboard>, Level), Problem> {
+        let read = |consistency| api.raft.read_within(consistency, self.deadline.left());
+        let (level, consistency) = if self.level == Level::Linearizable {
+            (Level::Linearizable, Consistency::Linearizable)
+        } else {
+            let state = read(Consistency::Stale).await.map_err(Problem::of_read)?;
+            match self.plan(api, state.applied()) {
+                (level, Consistency::Stale) => return Ok((state, level)),
+                plan => plan,
+            }
+        };
+        Ok((read(consistency).await.map_err(Problem::of_read)?, level))
+    }
+
+    fn plan(&self, api: &Api, applied: LogPosition) -> (Level, Consistency) {
+        let is_here = self.least.is_none_or(|least| applied.index >= least.index);
+        match (self.level, self.least) {
+            (Level::Leader, _) if is_here && leads(api, applied) => {
+                (Level::Leader, Consistency::Stale)
+            }
+            (Level::Linearizable | Level::Leader, _) => {
+                (Level::Linearizable, Consistency::Linearizable)
+            }
+            (Level::Session | Level::Stale, None) => (Level::Stale, Consistency::Stale),
+            (Level::Session | Level::Stale, Some(_)) if is_here => {
+                (Level::Session, Consistency::Stale)
+            }
+            (Level::Session | Level::Stale, Some(least)) if least.seen => {
+                (Level::Linearizable, Consistency::Linearizable)
+            }
+            (Level::Session | Level::Stale, Some(least)) => {
+                (Level::Session, Consistency::AtLeast(least.index))
+            }
+        }
+    }
+
+    /// Responds with the result of `look` for the board, as it is right after the entry at the
+    /// index.
+    pub(crate) async fn answer(
+        self,
+        api: &Api,
+        board: &BoardId,
+        look: impl FnOnce(Board<'_>, LogIndex) -> Result<Response, Problem>,
+    ) -> Result<Response, Problem> {
+        let look = |state: &Leaderboard, index| {
+            let missing =
+                || Problem::refused(Code::UnknownBoard, format!("There is no board {board}."));
+            let board = state.board(board).ok_or_else(missing)?;
+            Ok((look(board, index)?, etag::of_board(board)))
+        };
+        self.look(api, look).await
+    }
+
+    /// Responds with the result of `look` for all boards.
+    pub(crate) async fn answer_all(
+        self,
+        api: &Api,
+        look: impl FnOnce(&Leaderboard) -> Response,
+    ) -> Result<Response, Problem> {
+        self.look(api, |state, _| Ok((look(state), etag::of_boards(state)))).await
+    }
+
+    async fn look(
+        self,
+        api: &Api,
+        look: impl FnOnce(&Leaderboard, LogIndex) -> Result<(Response, HeaderValue), Problem>,
+    ) -> Result<Response, Problem> {
+        let (state, level) = self.state(api).await?;
+        let position = state.applied();
+        let looked = look(&state, position.index);
+        let (mut response, tag) = looked.map_err(|problem| problem.seen_at(position, level))?;
+        // Only now is it certain that the resource exists (RFC 9110 §13.2.1).
+        if self.known.has(&tag) {
+            *response.status_mut() = StatusCode::NOT_MODIFIED;
+            *response.body_mut() = Body::empty();
+        }
+        reflects(&mut response, position);
+        let headers = response.headers_mut();
+        headers.insert(CONSISTENCY, level.header());
+        headers.insert(ETAG, tag);
+        // Clients may keep the response, but must revalidate it before they use it again.
+        headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-cache"));
+        Ok(response)
+    }
+}
+
+/// Whether this node leads, as far as it knows, and has everything that earlier leaders
+/// acknowledged. It has that as soon as it has applied an entry of its own term.
+fn leads(api: &Api, applied: LogPosition) -> bool {
+    let term = {
+        let status = api.raft.watch_status();
+        let raft = &status.borrow().raft;
+        (raft.role == RoleKind::Leader).then_some(raft.term)
+    };
+    term == Some(applied.term)
+}

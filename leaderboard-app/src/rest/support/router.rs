@@ -1,0 +1,144 @@
+//! Connects handlers to the [table of routes](leaderboard_app_http::routes), and measures the requests to each
+//! path.
+
+use std::future::ready;
+use std::sync::{Arc, Once, OnceLock};
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use http::header::CONTENT_LENGTH;
+use http::{HeaderValue, Method, StatusCode};
+use leaderboard_app_http::body::{Body, Request, Response};
+use leaderboard_app_http::routes;
+use leaderboard_app_http::routes::{Path, Route};
+use metrics::{Histogram, Unit};
+
+use super::api::Api;
+use super::problem::{Code, Problem};
+
+type Handler =
+    Box<dyn Fn(Arc<Api>, Request) -> BoxFuture<'static, Result<Response, Problem>> + Send + Sync>;
+
+/// The router: the handlers of each of the [paths](routes::paths), by method.
+pub(crate) struct Routes(Vec<Vec<(Method, Handler)>>);
+
+impl Routes {
+    pub(crate) fn new() -> Self {
+        Self(routes::paths().iter().map(|_| Vec::new()).collect())
+    }
+
+    /// Adds the handler of a route.
+    pub(crate) fn on<F>(self, route: &Route, handler: fn(Arc<Api>, Request) -> F) -> Self
+    where
+        F: Future<Output = Result<Response, Problem>> + Send + 'static,
+    {
+        let handler: Handler = Box::new(move |api, request| Box::pin(handler(api, request)));
+        self.add(route.pattern, route.method.clone(), handler)
+    }
+
+    /// Adds the handler for `GET` of a file.
+    pub(crate) fn file(
+        self,
+        path: &str,
+        serve: impl Fn(&Request) -> Response + Send + Sync + 'static,
+    ) -> Self {
+        self.add(
+            path,
+            Method::GET,
+            Box::new(move |_, request| Box::pin(ready(Ok(serve(&request))))),
+        )
+    }
+
+    fn add(mut self, pattern: &str, method: Method, handler: Handler) -> Self {
+        self.0[routes::find(pattern).number].push((method, handler));
+        self
+    }
+
+    /// Calls the handler of a request for `path`. That of `GET` also answers `HEAD`.
+    pub(crate) async fn answer(
+        &self,
+        api: &Arc<Api>,
+        path: &Path,
+        request: Request,
+    ) -> Result<Response, Problem> {
+        let (handlers, is_head) = (&self.0[path.number], request.method() == Method::HEAD);
+        let method = if is_head { &Method::GET } else { request.method() };
+        let Some((_, handler)) = handlers.iter().find(|(known, _)| known == method) else {
+            if handlers.is_empty() {
+                return Err(Problem::unknown_path());
+            }
+            let detail =
+                format!("This path does not know {}; see the header Allow.", request.method());
+            return Err(Problem::refused(Code::MethodNotAllowed, detail));
+        };
+        let mut response = handler(Arc::clone(api), request).await?;
+        if is_head && let Body::Whole(body) = std::mem::take(response.body_mut()) {
+            response.headers_mut().insert(CONTENT_LENGTH, body.len().into());
+        }
+        Ok(response)
+    }
+
+    /// The methods of a path, for the header `Allow`.
+    pub(crate) fn allowed(&self, path: &Path) -> HeaderValue {
+        let methods = self.0[path.number].iter().map(|(method, _)| method.as_str());
+        let methods = methods.collect::<Vec<_>>().join(",").replace("GET", "GET,HEAD");
+        HeaderValue::try_from(methods).expect("letters and commas make a header")
+    }
+}
+
+/// Durations of requests by path and status.
+pub(crate) struct Meters {
+    /// For each of the [paths](routes::paths), the durations of responses with status 200. Created
+    /// when first needed, so that the metrics leave out paths that nobody requests.
+    ok: Vec<OnceLock<Histogram>>,
+}
+
+impl Meters {
+    pub(crate) fn new() -> Self {
+        describe();
+        Self { ok: routes::paths().iter().map(|_| OnceLock::new()).collect() }
+    }
+
+    /// Records a response.
+    pub(crate) fn answered(&self, path: &Path, status: StatusCode, took: Duration) {
+        match status {
+            StatusCode::OK => {
+                self.ok[path.number].get_or_init(|| seconds(path.pattern, status)).record(took);
+            }
+            status => seconds(path.pattern, status).record(took),
+        }
+    }
+}
+
+fn seconds(route: &'static str, status: StatusCode) -> Histogram {
+    let status = status.as_str().to_owned();
+    metrics::histogram!("http_request_seconds", "route" => route, "status" => status)
+}
+
+fn describe() {
+    static ONCE: Once = Once::new();
+    ONCE.call_once(|| {
+        metrics::describe_histogram!(
+            "http_request_seconds",
+            Unit::Seconds,
+            "Time from the head of a request to the head of its answer, by route and status"
+        );
+        metrics::describe_counter!(
+            "idempotent_replays_total",
+            "Repeated writes that got the answer of the first one with the same Idempotency-Key"
+        );
+    });
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn nodes_answer_the_whole_table() {
+        let served = crate::rest::routes().0;
+        for route in leaderboard_app_http::routes::all() {
+            let path = leaderboard_app_http::routes::find(route.pattern);
+            let handlers = served[path.number].iter().filter(|(it, _)| *it == route.method);
+            assert_eq!((path.pattern, handlers.count()), (route.pattern, 1), "{route:?}");
+        }
+    }
+}

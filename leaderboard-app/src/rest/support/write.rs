@@ -1,0 +1,324 @@
+//! Changes of a board: how the request is parsed, the change proposed, and the response made.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::{HeaderMap, HeaderValue};
+use leaderboard_app_http::body::{Body, Request, Response};
+use leaderboard_app_http::headers::IDEMPOTENCY_RECORDED;
+use leaderboard_app_state::idempotency::IdempotencyKey;
+use leaderboard_app_state::leaderboard::Leaderboard;
+use leaderboard_app_state::log::change::Change;
+use leaderboard_app_state::log::condition::Condition;
+use leaderboard_app_state::reply::{Outcome, Refusal, Replies};
+use leaderboard_app_state::types::{self, BoardId};
+use raft_grpc::{Consistency, LogPosition, NotApplied, ReadError, ReadGuard};
+use serde::Serialize;
+use xxhash_rust::xxh3::xxh3_128_with_seed;
+
+use super::api::Api;
+use super::params::Params;
+use super::problem::{Code, Problem};
+use super::request::{Deadline, Media};
+use super::response::{json, mark_replayed, reflects};
+use super::{etag, memory, request};
+
+/// The options that all changes have in common.
+pub(crate) struct Writing {
+    key: Option<IdempotencyKey>,
+    condition: Condition,
+    pub(crate) deadline: Deadline,
+}
+
+impl Writing {
+    /// Parses options and body, as [`read_object`] does; `timeout` is for requests that set none.
+    pub(crate) async fn of(
+        request: Request,
+        allowed: &'static [&'static str],
+        timeout: Duration,
+    ) -> Result<(Params, Self), Problem> {
+        let (_, params, writing) = Self::with_query(request, &[], allowed, timeout).await?;
+        Ok((params, writing))
+    }
+
+    /// The same for a change of one ranking, with the season in the query; `None` if there is none.
+    pub(crate) async fn of_ranking(
+        request: Request,
+        allowed: &'static [&'static str],
+        timeout: Duration,
+    ) -> Result<(Option<String>, Params, Self), Problem> {
+        let (mut query, params, writing) =
+            Self::with_query(request, &["season"], allowed, timeout).await?;
+        let season = query.text("season")?;
+        if let Some(error) = season.as_deref().and_then(|season| types::checked(season).err()) {
+            return Err(Problem::refused(Code::InvalidName, format!("`season` {error}.")));
+        }
+        Ok((season, params, writing))
+    }
+
+    async fn with_query(
+        request: Request,
+        in_query: &'static [&'static str],
+        allowed: &'static [&'static str],
+        timeout: Duration,
+    ) -> Result<(Params, Params, Self), Problem> {
+        let (head, body) = request.into_parts();
+        let writing = Self::begin(&head.headers, timeout)?;
+        let query = Params::of_query(head.uri.query(), in_query)?;
+        let params = read_object(&head.headers, body, writing.deadline, allowed).await?;
+        Ok((query, params, writing))
+    }
+
+    /// Parses the options in the headers; `timeout` is for requests that set none.
+    pub(crate) fn begin(headers: &HeaderMap, timeout: Duration) -> Result<Self, Problem> {
+        let deadline = Deadline::of(headers, timeout)?;
+        let key = request::idempotency_key(headers)?;
+        Ok(Self { key, condition: etag::condition(headers)?, deadline })
+    }
+
+    /// The options for one of several changes that a request makes, each with a key of its own. The
+    /// condition is for the first only, because that changes the board.
+    pub(crate) fn part(&self, number: usize) -> Self {
+        if number == 0 {
+            let Self { key, condition, deadline } = self;
+            return Self { key: key.clone(), condition: condition.clone(), deadline: *deadline };
+        }
+        let key = self.key.as_ref().map(|key| {
+            let hash = xxh3_128_with_seed(key.as_str().as_bytes(), number as u64);
+            IdempotencyKey::new(&format!("import-{hash:032x}")).expect("letters and digits")
+        });
+        Self { key, condition: Condition::Always, deadline: self.deadline }
+    }
+
+    /// This node's state, however old, for a check before the change is proposed.
+    pub(crate) async fn state<'a>(
+        &self,
+        api: &'a Api,
+    ) -> Result<ReadGuard<'a, Leaderboard>, Problem> {
+        let state = api.raft.read_within(Consistency::Stale, self.deadline.left()).await;
+        state.map_err(|error| {
+            let why = match error {
+                ReadError::Timeout => NotApplied::Timeout,
+                _ => NotApplied::ShuttingDown,
+            };
+            Problem::of_write(&why.into(), self.key.is_some())
+        })
+    }
+
+    /// Proposes the change, and waits until it is committed and applied.
+    pub(crate) async fn propose(&self, api: &Api, change: &Change<'_>) -> Result<Decided, Problem> {
+        let (command, records_refusal) = self.command(api, change)?;
+        let _admitted = memory::admit(api, change, self.key.as_ref(), self.deadline).await?;
+        self.decide(api, command, records_refusal).await
+    }
+
+    /// The same, unless this node has a `veto`. That goes through the log too: another node may
+    /// have accepted a copy of the request, or may still get one.
+    pub(crate) async fn propose_unless(
+        &self,
+        api: &Api,
+        change: &Change<'_>,
+        veto: Option<Veto>,
+    ) -> Result<Decided, Problem> {
+        let Some(Veto { refusal, problem }) = veto else { return self.propose(api, change).await };
+        if self.key.is_none() || !api.all_know(3) {
+            return Err(problem);
+        }
+        let command = change.encode_v3(self.key.as_ref(), &self.condition, Some(refusal));
+        let decided = self.decide(api, command, true).await?;
+        match decided.replies.outcomes == Err(Outcome::Refused(refusal)) {
+            true => Err(decided.refused(problem)),
+            false => Ok(decided),
+        }
+    }
+
+    async fn decide(
+        &self,
+        api: &Api,
+        command: Bytes,
+        records_refusal: bool,
+    ) -> Result<Decided, Problem> {
+        let has_key = self.key.is_some();
+        let applied = api.raft.propose_within(command, self.deadline.left()).await;
+        let applied = applied.map_err(|error| Problem::of_write(&error, has_key))?;
+        let replies = Replies::decode(&applied.response);
+        let replies = replies.map_err(|error| Problem::unreadable_reply(error, has_key))?;
+        Ok(Decided { is_recorded: replies.replayed || has_key && records_refusal, replies })
+    }
+
+    /// Encodes the change in a version that all members know, and says whether that version records
+    /// a refusal of it under the key.
+    fn command(&self, api: &Api, change: &Change<'_>) -> Result<(Bytes, bool), Problem> {
+        let key = self.key.as_ref();
+        // Version 3 adds nothing for scores.
+        let is_submit = matches!(change, Change::Submit { .. });
+        if !is_submit && api.all_know(3) {
+            return Ok((change.encode_v3(key, &self.condition, None), true));
+        }
+        if api.all_know(2) {
+            return Ok((change.encode_v2(key, &self.condition), is_submit));
+        }
+        if change.is_of_v1() && self.condition == Condition::Always {
+            return Ok((change.encode(key), true));
+        }
+        let detail = "Not all nodes have said that they know this request. Upgrade them all, and \
+            start those that are down.";
+        Err(Problem::refused(Code::NodesDiffer, detail))
+    }
+}
+
+/// A refusal by this node, for a reason that the state machine does not check and that may pass.
+pub(crate) struct Veto {
+    /// The record under the idempotency key.
+    pub(crate) refusal: Refusal,
+    /// The answer to the client.
+    pub(crate) problem: Problem,
+}
+
+/// Parses the JSON object in the body, which may be missing if nothing is `allowed` in it.
+pub(crate) async fn read_object(
+    headers: &HeaderMap,
+    body: Body,
+    deadline: Deadline,
+    allowed: &'static [&'static str],
+) -> Result<Params, Problem> {
+    let media = Media::of(headers)?;
+    let body = request::read_body(headers, body, deadline).await?;
+    let mut params = Params::new(allowed);
+    match media {
+        _ if allowed.is_empty() && body.is_empty() => {}
+        Media::Json => params.add_json(&body)?,
+        Media::Undeclared | Media::Form => {
+            return Err(Problem::refused(
+                Code::UnsupportedMediaType,
+                "Send a JSON object, with `Content-Type: application/json`.",
+            ));
+        }
+    }
+    Ok(params)
+}
+
+/// The result of a change.
+pub(crate) struct Decided {
+    pub(crate) replies: Replies,
+    /// Whether the result is recorded under an idempotency key, even if it is a refusal.
+    is_recorded: bool,
+}
+
+impl Decided {
+    pub(crate) const fn position(&self) -> LogPosition {
+        self.replies.position
+    }
+
+    /// The result of `take` for the only outcome, or the refusal that it returns.
+    pub(crate) fn only<T>(
+        &self,
+        board: &BoardId,
+        take: impl FnOnce(Outcome) -> Result<T, Outcome>,
+    ) -> Result<T, Problem> {
+        let outcome = match &self.replies.outcomes {
+            Err(outcome) => *outcome,
+            Ok(outcomes) => outcomes.first().copied().unwrap_or(Outcome::Unreadable),
+        };
+        take(outcome).map_err(|refusal| self.refused(problem_of(refusal, board)))
+    }
+
+    /// The refusal, with its log position.
+    pub(crate) fn refused(&self, problem: Problem) -> Problem {
+        problem
+            .decided_at(self.replies.position, self.replies.replayed)
+            .recorded_if(self.is_recorded)
+    }
+
+    /// The response with this value, if nothing was refused.
+    pub(crate) fn answer(&self, value: &impl Serialize) -> Response {
+        let mut response = json(value);
+        reflects(&mut response, self.replies.position);
+        if self.replies.replayed {
+            mark_replayed(&mut response);
+        }
+        response
+    }
+}
+
+/// Why the state machine has refused a change.
+pub(crate) fn problem_of(refusal: Outcome, board: &BoardId) -> Problem {
+    use Refusal as R;
+    let (code, detail) = match refusal {
+        Outcome::UnknownBoard => (Code::UnknownBoard, format!("There is no board {board}.")),
+        Outcome::KeyReused => (
+            Code::IdempotencyKeyReused,
+            "The Idempotency-Key was used for a different request; use a new one for each request."
+                .to_owned(),
+        ),
+        Outcome::OutOfBounds { score, delta } => (
+            Code::ScoreOutOfBounds,
+            format!("{delta} would exceed the bounds of the board; the current score is {score}."),
+        ),
+        Outcome::Refused(refusal) => match refusal {
+            R::MetadataTooLong => (
+                Code::MetadataTooLong,
+                "`metadata` is longer than the `metadata_bytes_max` of the board.".to_owned(),
+            ),
+            R::InvalidRules => {
+                (Code::InvalidRules, "These rules are not valid for any board.".to_owned())
+            }
+            R::BoardOfVotes => (
+                Code::BoardOfVotes,
+                format!(
+                    "{board} is reserved for votes: it cannot be deleted, and its operator, \
+                     order, ranking and capacity cannot change."
+                ),
+            ),
+            R::BoardNotEmpty => (
+                Code::BoardNotEmpty,
+                "`operator`, `order` and `ranking` can only change while the board has no scores."
+                    .to_owned(),
+            ),
+            R::SeasonOver => (
+                Code::SeasonOver,
+                "The season is not open. One that the board still lists cannot start again."
+                    .to_owned(),
+            ),
+            R::TooManyToDrop => (
+                Code::TooManyPlayers,
+                "Too many players would be removed; change `capacity` first, in steps.".to_owned(),
+            ),
+            R::TooManyBoards => (
+                Code::TooManyBoards,
+                "There are as many boards as `--boards-max` allows; delete one first.".to_owned(),
+            ),
+            R::BoardExists => (Code::BoardExists, format!("The board {board} already exists.")),
+            R::UnknownPlayer => (
+                Code::UnknownPlayer,
+                "The player has no score, or the rankings spell the name otherwise.".to_owned(),
+            ),
+            R::ConditionFailed => (
+                Code::ConditionFailed,
+                "The state has changed since the one with this entity tag; read it again."
+                    .to_owned(),
+            ),
+            R::UnknownSeason => {
+                (Code::UnknownSeason, format!("The board {board} has no such season now."))
+            }
+            R::PlayerExists => (
+                Code::PlayerExists,
+                "Another player has the new name; rename or remove that one first.".to_owned(),
+            ),
+        },
+        _ => {
+            // Nodes of a newer version may have understood it.
+            let why = "This node does not understand the result: the nodes run different \
+                versions. Upgrade them all";
+            return Problem::unknown(Code::Internal, why, false);
+        }
+    };
+    Problem::refused(code, detail)
+}
+
+/// Marks an answer that refuses every row without an entry in the log: a copy of the request may
+/// have found other names acceptable.
+pub(crate) fn unrecorded(mut answer: Response) -> Response {
+    answer.headers_mut().insert(IDEMPOTENCY_RECORDED, HeaderValue::from_static("false"));
+    answer
+}

@@ -1,0 +1,65 @@
+//! The summary of the state in `/v1/cluster`. That must answer even while the state machine is busy or
+//! hangs, and then reports what the state was last.
+
+use std::time::Duration;
+
+use leaderboard_app_state::agreement::Difference;
+use leaderboard_app_state::encoding::digest::Digest;
+use leaderboard_app_state::leaderboard::Leaderboard;
+use raft_grpc::{Consistency, LogPosition, RaftHandle};
+use tokio::sync::watch;
+
+/// How long a report waits for the state.
+pub(crate) const PATIENCE: Duration = Duration::from_millis(200);
+
+/// How often the summary is renewed if nobody asks for it.
+const INTERVAL: Duration = Duration::from_secs(1);
+
+/// The state right after one entry.
+#[derive(Clone, Copy)]
+pub(crate) struct Summary {
+    pub(crate) applied: LogPosition,
+    pub(crate) digest: Digest,
+    pub(crate) difference: Option<Difference>,
+    /// How far the time of the boards is ahead of the clocks.
+    pub(crate) ahead: Duration,
+}
+
+/// The newest summary that this node has made.
+pub(crate) struct Summaries {
+    raft: RaftHandle<Leaderboard>,
+    last: watch::Sender<Summary>,
+}
+
+impl Summaries {
+    pub(crate) fn new(raft: RaftHandle<Leaderboard>) -> Self {
+        let (applied, digest) = (LogPosition::ZERO, Leaderboard::default().digest());
+        let empty = Summary { applied, digest, difference: None, ahead: Duration::ZERO };
+        Self { raft, last: watch::Sender::new(empty) }
+    }
+
+    /// Of the current state, or else the last one.
+    pub(crate) async fn newest(&self) -> Summary {
+        if let Ok(state) = self.raft.read_within(Consistency::Stale, PATIENCE).await {
+            self.last.send_replace(Summary {
+                applied: state.applied(),
+                digest: state.digest(),
+                difference: state.agreement().difference(),
+                ahead: state.ahead_of(self.raft.time()),
+            });
+        }
+        *self.last.borrow()
+    }
+
+    /// Keeps the last summary recent, until the node stops.
+    pub(crate) async fn run(&self, mut stopping: watch::Receiver<bool>) {
+        loop {
+            if self.last.borrow().applied.index < self.raft.watch_status().borrow().raft.applied {
+                self.newest().await;
+            }
+            if tokio::time::timeout(INTERVAL, stopping.wait_for(|it| *it)).await.is_ok() {
+                return;
+            }
+        }
+    }
+}
