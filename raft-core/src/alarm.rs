@@ -1,16 +1,18 @@
-//! The time limits of a node, for model checkers, which have no clock.
+//! The timers of a node, for model checkers, which have no clock.
 
 use core::time::Duration;
 
 use crate::types::Instant;
 
-/// The alarms of a node that has [forgotten the time](crate::Node::forget_time). To let one ring,
-/// [`step`](crate::Node::step) the node with [`Input::Timer`](crate::Input::Timer) at
+/// Timer of a node whose [time is abstracted](crate::Node::forget_time) for model checking. To fire
+/// one, [`step`](crate::Node::step) the node with [`Input::Timer`](crate::Input::Timer) at
 /// [`rings_at`](Self::rings_at), and call [`forget_time`](crate::Node::forget_time) again.
+#[doc(alias("timer", "timeout"))]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Alarm {
-    /// A follower has not heard from its leader for so long that it may vote for others (thesis §4.2.3).
-    /// Nothing else happens then.
+    /// Leader stickiness timeout: a follower has not heard from its leader for so long that it may
+    /// vote for others (thesis §4.2.3). Nothing else happens then.
+    #[doc(alias = "stickiness")]
     Patience = 1,
     /// A leader's heartbeat is due, or a follower repeats a request for a read index or for a chunk
     /// of a snapshot.
@@ -23,31 +25,34 @@ pub enum Alarm {
     Disk,
     /// A leader steps down because it has not heard from a majority (thesis §6.2).
     Quorum,
-    /// All other time limits: for telling a removed member, for a learner's round of catching up,
-    /// for the source of a snapshot, for a read.
+    /// Other timeouts: for notifying a removed member, for a learner's catch-up round, for the
+    /// source of a snapshot, for a read.
+    #[doc(alias = "other timeouts")]
     Rest,
 }
 
 impl Alarm {
-    /// The time at which a node stands that has forgotten the time; also start a node at this time.
+    /// Time origin: the clock of a node after [`forget_time`](crate::Node::forget_time). Also start
+    /// a node at this time.
     pub const ORIGIN: Instant = Instant::from_nanos(1 << 62);
 
-    /// The time at which the alarm rings. Alarms of the same role ring in the order of this list,
-    /// so that each can ring before the ones that matter more.
+    /// Deadline of this timer. Timers of the same role fire in the order of this list, so that each
+    /// can fire before the ones that matter more.
+    #[doc(alias("deadline", "fires_at"))]
     #[must_use]
     pub const fn rings_at(self) -> Instant {
         Instant::from_nanos(Self::ORIGIN.as_nanos() + self as u64)
     }
 }
 
-/// The boundary between moments that have passed and those to come.
+/// Normalizes deadlines: those up to `passed` have expired, the others are pending.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Forgetting {
     pub(crate) passed: Instant,
 }
 
 impl Forgetting {
-    /// A moment at which something is due.
+    /// Maps a deadline to the origin if it has expired, else to the time of `alarm`.
     pub(crate) fn due(self, moment: &mut Instant, alarm: Alarm) {
         if *moment <= self.passed {
             *moment = Alarm::ORIGIN;
@@ -56,7 +61,7 @@ impl Forgetting {
         }
     }
 
-    /// A moment that matters when it lies as far back as `timeout`.
+    /// Maps the start of a timer that expires after `timeout`, so that its deadline is normalized.
     pub(crate) fn since(self, moment: &mut Instant, timeout: Duration, alarm: Alarm) {
         let mut due = moment.after(timeout);
         self.due(&mut due, alarm);

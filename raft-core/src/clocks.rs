@@ -16,8 +16,9 @@ const WINDOW: Duration = Duration::from_secs(2);
 /// How long a node's clock counts after its last message.
 const KEPT: Duration = Duration::from_secs(10);
 
-/// The wall clocks of the peers, as one node knows them. The transport reports the sender's clock
-/// with each message.
+/// Clock skew estimator: the wall clocks of the peers, as one node knows them. The transport
+/// reports the sender's clock with each message.
+#[doc(alias("clock skew", "clock offset"))]
 #[derive(Clone, Debug, Default)]
 pub struct Clocks {
     peers: BTreeMap<NodeId, Sight>,
@@ -35,11 +36,14 @@ struct Sight {
 }
 
 impl Clocks {
-    /// If two clocks are further apart than this many milliseconds, one of them is wrong.
+    /// Maximum clock skew: if two clocks are further apart than this many milliseconds, one of them
+    /// is wrong.
+    #[doc(alias = "MAX_CLOCK_SKEW_MS")]
     pub const APART_MS: u64 = 1000;
 
-    /// Notes a message that arrived at `now`, a monotonic time, and that was sent when the wall
-    /// clock of `peer` showed `time`; 0 if the message does not carry it.
+    /// Records a clock sample: a message that arrived at `now`, a monotonic time, and that was sent
+    /// when the wall clock of `peer` showed `time`; 0 if the message does not carry it.
+    #[doc(alias("observe", "add_sample"))]
     pub fn hear(&mut self, now: Instant, peer: NodeId, time: Timestamp) {
         if time.0 == 0 {
             return;
@@ -49,15 +53,18 @@ impl Clocks {
         sight.see(distance, now);
     }
 
-    /// Counts only the peer's messages from now on, because it may have restarted with another
-    /// clock.
+    /// Resets the estimate for a peer, because it may have restarted with another clock: only its
+    /// messages from now on count.
+    #[doc(alias = "reset")]
     pub fn look_again(&mut self, peer: NodeId) {
         if let Some(sight) = self.peers.get_mut(&peer) {
             sight.since = Instant::default();
         }
     }
 
-    /// Whether the peer has just sent a message, as a leader does with every heartbeat.
+    /// Recent activity: whether the peer has just sent a message, as a leader does with every
+    /// heartbeat.
+    #[doc(alias = "is_recently_active")]
     #[must_use]
     pub fn hears(&self, now: Instant, peer: NodeId) -> bool {
         self.peers.get(&peer).is_some_and(|sight| now < sight.heard.after(WINDOW))
@@ -69,7 +76,9 @@ impl Clocks {
         !self.peers.values().any(|sight| sight.is_fresh(now))
     }
 
-    /// The timestamp for the next entry. `own` is what the wall clock of this node shows.
+    /// Cluster time, the timestamp for the next entry: `own`, this node's wall clock, if that is
+    /// close to the median of all clocks, else the median.
+    #[doc(alias("cluster_time", "median"))]
     #[must_use]
     pub fn agreed(&self, now: Instant, own: Timestamp) -> Timestamp {
         let heard = self.peers.values().filter(|sight| sight.is_fresh(now));
@@ -77,7 +86,9 @@ impl Clocks {
         Timestamp(agreed(own.0, others.collect()))
     }
 
-    /// How many milliseconds each peer's clock is ahead of this node's; negative if it is behind.
+    /// Clock offsets: how many milliseconds each peer's clock is ahead of this node's; negative if
+    /// it is behind.
+    #[doc(alias("offsets", "clock skew"))]
     pub fn ahead(&mut self, now: Instant, own: Timestamp) -> BTreeMap<NodeId, i64> {
         let own = difference(own.0, millis(now));
         self.peers.retain(|_, sight| sight.is_fresh(now));

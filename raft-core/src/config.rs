@@ -6,7 +6,7 @@ use core::time::Duration;
 use crate::entry::ENTRY_OVERHEAD_BYTES;
 use crate::types::{DirectoryId, GroupId, NodeId};
 
-/// The configuration of one node of one group. [`Config::new`] gives sound values for a local
+/// The configuration of one node of one group. [`Config::new`] gives valid defaults for a local
 /// network; [`Node::new`](crate::Node::new) checks all values.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
@@ -15,42 +15,49 @@ pub struct Config {
     pub id: NodeId,
     /// The Raft group; 0 in a cluster with a single group.
     pub group: GroupId,
-    /// The directory of this node's log. Configurations [name](crate::Membership::directory) the
-    /// directories of the members: a configuration that names another directory under this node's
-    /// number means another node. `None`, the default, means that every configuration with this
-    /// number means this node.
+    /// Directory id of this node's log. Configurations [record](crate::Membership::directory) the
+    /// directory ids of the members: one that has another directory for this node's id refers to
+    /// another node. With `None`, the default, every configuration with this node's id refers to
+    /// this node.
     pub directory: Option<DirectoryId>,
     /// Whether the directory was created to join an existing cluster. Another node may have had
     /// this node's number before, so the node neither campaigns nor votes until its log names its
     /// own directory. So add it as a learner first, and make it a voter once it has the entry that
     /// names it. False unless set.
     pub joined: bool,
-    /// The seed of the election timeouts, which also names this life of the node: use a fresh
+    /// The seed of the election timeout jitter, which is also the boot id of the node: use a fresh
     /// random number at every start. Two runs with the same seed and the same inputs give the same
     /// outputs, byte for byte.
     pub seed: u64,
-    /// A follower that hears nothing campaigns after a random time between this and twice this
-    /// (§5.2), and a leader that hears from no quorum for this long steps down. At least four times
-    /// `heartbeat_interval`; 300 ms unless set. With leases it must be the same on all members, and
-    /// may only be changed while leases are off everywhere, because a lease relies on the time for
-    /// which the others refuse their votes.
+    /// Election timeout, before jitter: a follower that hears nothing campaigns after a random time
+    /// between this and twice this (§5.2), and a leader that hears from no quorum for this long
+    /// steps down. At least four times `heartbeat_interval`; 300 ms unless set. With leases it must
+    /// be the same on all members, and may only be changed while leases are off everywhere, because
+    /// a lease relies on the time for which the others refuse their votes.
+    #[doc(alias = "jitter")]
     pub election_timeout: Duration,
     /// How often an idle leader shows that it is alive; 50 ms unless set.
     pub heartbeat_interval: Duration,
     /// How many bytes of entries one AppendEntries carries at the most (a single larger entry travels
     /// alone); 1 MiB unless set.
     pub append_bytes_max: u64,
-    /// How many AppendEntries may be in flight to one peer; 64 unless set.
+    /// Pipelining depth: how many AppendEntries may be in flight to one peer; 64 unless set.
+    #[doc(alias = "pipelining")]
     pub inflight_messages_max: usize,
-    /// How many bytes of entries may be in flight to one peer; 8 MiB unless set.
+    /// Pipelining window: how many bytes of entries may be in flight to one peer; 8 MiB unless set.
+    #[doc(alias("pipelining", "flow control"))]
     pub inflight_bytes_max: u64,
-    /// How many bytes of entries a leader accepts beyond the commit index before it refuses proposals;
-    /// 64 MiB unless set.
+    /// Backpressure on proposals: how many bytes of entries a leader accepts beyond the commit
+    /// index before it refuses proposals; 64 MiB unless set.
+    #[doc(alias = "backpressure")]
     pub uncommitted_bytes_max: u64,
-    /// How many bytes of committed entries are handed out before the state machine reports
-    /// [`Input::Applied`](crate::Input::Applied); 16 MiB unless set.
+    /// Backpressure from the state machine: how many bytes of committed entries are handed out
+    /// before the state machine reports [`Input::Applied`](crate::Input::Applied); 16 MiB unless
+    /// set.
+    #[doc(alias = "backpressure")]
     pub unapplied_bytes_max: u64,
-    /// How many reads may wait for their index at once; 100,000 unless set.
+    /// Backpressure on reads: how many reads may wait for their index at once; 100,000 unless set.
+    #[doc(alias = "backpressure")]
     pub waiting_reads_max: usize,
     /// The largest message that the transport carries, in bytes: nothing larger is accepted into the
     /// log or sent; 4 MiB unless set.

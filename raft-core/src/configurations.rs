@@ -64,10 +64,10 @@ impl Configurations {
         names(&self.stack).filter(|&name| names(certain) == Some(name))
     }
 
-    /// Whether the log means this node by its number. The newest configuration with that number
-    /// decides: an earlier one may mean a node that had the number before. A configuration of the
-    /// founders, or of an older program, names no directory, and means a node that did not join
-    /// later.
+    /// Whether the member with this node's id is this node. The newest configuration with that id
+    /// decides: an earlier one may refer to a node that had the id before. A bootstrap
+    /// configuration, or one of an older program, records no directory, and refers to a node that
+    /// did not join later.
     pub(crate) fn mean(&self, node: &Config) -> bool {
         let newest = self.stack.iter().rev().find(|(_, members)| members.contains(node.id));
         match newest.and_then(|(_, members)| members.directory(node.id)) {

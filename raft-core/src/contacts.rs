@@ -1,4 +1,4 @@
-//! The addresses of the members. A member's number identifies it; its address may change. Every
+//! The address book of the members. A member's number identifies it; its address may change. Every
 //! node announces its own address when it starts, and all nodes exchange the addresses that they
 //! know. A member's own announcement takes precedence over what others say.
 //!
@@ -12,12 +12,15 @@ use alloc::vec::Vec;
 
 use crate::types::{DirectoryId, NodeId};
 
-/// The contact data of a member.
+/// Address book entry: the address and the metadata of a member.
+#[doc(alias = "PeerAddress")]
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Contact {
     /// Its address.
     pub address: String,
-    /// Data that the member announces to the others, such as the address for its clients.
+    /// Member metadata: data that the member announces to the others, such as the address for its
+    /// clients.
+    #[doc(alias = "metadata")]
     pub note: String,
     /// The version of this data; nodes keep the greatest.
     pub version: u64,
@@ -26,7 +29,8 @@ pub struct Contact {
     pub directory: Option<DirectoryId>,
 }
 
-/// The addresses that a node knows.
+/// Address book: the addresses that a node knows.
+#[doc(alias = "AddressBook")]
 #[derive(Clone, Debug)]
 pub struct Contacts {
     own: NodeId,
@@ -42,10 +46,10 @@ impl Contacts {
     /// The most contacts that a node keeps; no cluster has as many members.
     pub const MAX: usize = 1024;
 
-    /// Merges the contacts that the last life of the node `remembered`, the configured addresses of
-    /// nodes that it did not know, and the node's own contact. If `now_ms` is given, milliseconds
-    /// since the epoch, the node announces its contact: the version is then newer than all that it
-    /// announced before, even if nothing was remembered.
+    /// Merges the contacts that the node `remembered` from its last boot, the configured addresses
+    /// of nodes that it did not know, and the node's own contact. If `now_ms` is given,
+    /// milliseconds since the epoch, the node announces its contact: the version is then newer than
+    /// all that it announced before, even if nothing was remembered.
     #[must_use]
     pub fn new(
         own: NodeId,
@@ -88,8 +92,10 @@ impl Contacts {
         other.or(told).map(String::as_str)
     }
 
-    /// Notes that a node was found at `there` instead of `before`, its last known address, unless
-    /// that has changed since. Returns whether this is news, as the methods below do.
+    /// Updates an address: the node answered at `there` instead of `before`, its last known
+    /// address. Does nothing if that has changed since. Returns whether anything changed, as the
+    /// methods below do.
+    #[doc(alias = "update_address")]
     pub fn found(&mut self, id: NodeId, before: &str, there: &str) -> bool {
         let entry = self.entries.get_mut(&id).filter(|entry| entry.address == before);
         entry.filter(|_| before != there).is_some_and(|entry| {
@@ -98,8 +104,8 @@ impl Contacts {
         })
     }
 
-    /// Sets a node's address, and its note unless that is empty, at the request of an operator.
-    /// This counts until the node itself announces something else.
+    /// Sets a node's address, and its metadata (`note`) unless that is empty, at the request of an
+    /// operator. This counts until the node itself announces something else.
     pub fn set(&mut self, id: NodeId, address: &str, note: &str) -> bool {
         let known = self.entries.get(&id).cloned().unwrap_or_default();
         let note = if note.is_empty() { known.note.clone() } else { note.to_owned() };
@@ -140,14 +146,16 @@ impl Contacts {
         is_new
     }
 
-    /// Notes the address that an admitted node has announced for itself, whatever its version.
+    /// Records the address that an admitted node has announced for itself, whatever its version.
+    #[doc(alias = "record_address")]
     pub fn hear_address(&mut self, id: NodeId, address: &str) {
         if self.entries.get(&id).is_some_and(|known| known.address != address) {
             self.alternatives.insert(id, address.to_owned());
         }
     }
 
-    /// Takes over the note of a node that announces no address, from that node itself.
+    /// Records the metadata of a node that announces no address, from that node itself.
+    #[doc(alias = "record_metadata")]
     pub fn hear_note(&mut self, id: NodeId, note: &str) -> bool {
         let entry = self.entries.get_mut(&id).filter(|entry| entry.version == 0);
         entry.filter(|entry| id != self.own && entry.note != note).is_some_and(|entry| {
@@ -156,7 +164,8 @@ impl Contacts {
         })
     }
 
-    /// Notes the directory of a node that was admitted.
+    /// Records the directory id of a node that was admitted.
+    #[doc(alias = "record_directory_id")]
     pub fn note_directory(&mut self, id: NodeId, directory: Option<DirectoryId>) -> bool {
         let entry = self.entries.get_mut(&id);
         entry.is_some_and(|entry| core::mem::replace(&mut entry.directory, directory) != directory)

@@ -23,14 +23,16 @@ pub enum Event {
         /// The term that it led.
         term: Term,
     },
-    /// A leader stepped down because its disk has not finished, within an election timeout, a write
-    /// that the others have on disk.
+    /// Disk stall: a leader stepped down because its disk has not finished, within an election
+    /// timeout, a write that the others have on disk.
+    #[doc(alias = "disk stall")]
     DiskHangs {
         /// The term that it led.
         term: Term,
     },
-    /// This node did not campaign at its election timeout, because its state machine is still
-    /// loading its state: another node may lead.
+    /// Campaign deferred: this node did not campaign at its election timeout, because its state
+    /// machine lags behind the log and another node may lead.
+    #[doc(alias = "CampaignDeferred")]
     GaveWay {
         /// The last applied index.
         applied: LogIndex,
@@ -85,7 +87,9 @@ pub enum Event {
         /// The last entry that is no longer in the log.
         base: LogPosition,
     },
-    /// This node began to fetch a snapshot, because its log ends before the leader's begins.
+    /// Snapshot download started: this node began to fetch a snapshot, because its log ends before
+    /// the leader's begins.
+    #[doc(alias = "SnapshotDownloadStarted")]
     SnapshotFetched {
         /// The snapshot.
         snapshot: SnapshotId,
@@ -97,11 +101,13 @@ pub enum Event {
         /// The snapshot.
         snapshot: SnapshotId,
     },
-    /// A peer came back with another disk: what it acknowledged before no longer counts.
+    /// Disk epoch changed: a peer came back with another disk, so what it acknowledged before no
+    /// longer counts.
+    #[doc(alias = "DiskEpochChanged")]
     PeerReborn {
         /// The peer.
         peer: NodeId,
-        /// The incarnation that counts from now on.
+        /// The disk epoch that counts from now on.
         incarnation: Incarnation,
     },
     /// A peer has lost entries that it had acknowledged, and does not know: its disk lost synced
@@ -164,7 +170,7 @@ pub enum Ignored {
     /// [joined](crate::Config::joined), and its log does not name it yet; or its number now belongs
     /// to another directory.
     NotAdmitted,
-    /// An answer to a question that is no longer open.
+    /// A reply to a request that is no longer open.
     StaleReply,
     /// Entries that are not contiguous, fall in term, have a term above the sender's, or replace
     /// entries that the same leader sent before. Nonsense.
@@ -177,15 +183,16 @@ pub enum Ignored {
     BeyondLog,
     /// A message that counts only from a member, from a node that is not one.
     NotAMember,
-    /// A question for a leader, but this node does not lead.
+    /// A request for a leader, but this node does not lead.
     NotLeader,
-    /// A question that this node refuses because too many others wait.
+    /// Backpressure: a request that this node refuses because too many others wait.
     Busy,
-    /// A receipt from another life of the node, or for a write that it did not hand out.
+    /// A receipt from another boot of the node, or for a write that it did not hand out.
     ForeignReceipt,
     /// An applied index below the last one reported, or above the last one handed out.
     BadAppliedIndex,
-    /// A message that the sender sent from a disk that it has since lost.
+    /// Stale disk epoch: a message that the sender sent from a disk that it has since lost.
+    #[doc(alias = "StaleDiskEpoch")]
     StaleIncarnation,
     /// A message or report about a snapshot or chunk that this node does not have, did not request,
     /// or no longer needs.

@@ -1,8 +1,8 @@
-//! How the founders of a cluster wait for each other.
+//! Cluster bootstrap: how the initial members wait for each other.
 //!
 //! Two of three nodes that have lost their disks look like two that have never run. They would
-//! elect each other before the third, which has all the data, arrives. It only has to be there [to
-//! refuse them](crate::Admission::admit).
+//! elect each other before the third, which has all the data, arrives. The third only has to be
+//! there [to refuse them](crate::Admission::admit).
 
 use alloc::collections::BTreeSet;
 use core::time::Duration;
@@ -10,8 +10,9 @@ use core::time::Duration;
 use crate::membership::Membership;
 use crate::types::{Instant, NodeId};
 
-/// Keeps a node with an empty log from campaigning until all founders are there, or the wait times
-/// out.
+/// Bootstrap barrier: keeps a node with an empty log from campaigning until all initial members are
+/// there, or the wait times out.
+#[doc(alias = "bootstrap")]
 #[derive(Clone, Debug)]
 pub struct Founding {
     patience: Duration,
@@ -21,7 +22,7 @@ pub struct Founding {
 }
 
 impl Founding {
-    /// Waits for at most `patience`.
+    /// Creates a barrier with the timeout `patience`.
     #[must_use]
     pub const fn new(patience: Duration) -> Self {
         Self { patience, ends: None, met: BTreeSet::new() }
@@ -33,10 +34,11 @@ impl Founding {
         self.ends.is_none()
     }
 
-    /// Returns the earliest time at which the founder `own` may
+    /// Polls the bootstrap barrier. Returns the earliest time at which the initial member `own` may
     /// [campaign](crate::Node::campaign_from), as far as is known: call this again soon. `founds`
     /// returns whether a node has reported that its log is empty, too; a node that is only
     /// connected may be about to report that it has entries.
+    #[doc(alias("poll", "bootstrap"))]
     pub fn look(
         &mut self,
         now: Instant,

@@ -25,22 +25,24 @@ pub enum Input {
     /// The state machine has applied all entries up to this index, or restored a snapshot that contains
     /// them.
     Applied(LogIndex),
-    /// The state machine's own snapshot is durable, with the base that
+    /// Snapshot taken: the state machine's own snapshot is durable, with the base that
     /// [`Node::snapshot_base`](crate::Node::snapshot_base) returned for it (§7): the node compacts
     /// the log before it.
+    #[doc(alias = "SnapshotTaken")]
     SnapshotCut(Snapshot),
     /// The storage has read a chunk of a stored snapshot, as requested in
     /// [`Output::chunks`](crate::Output::chunks).
     ChunkRead {
-        /// The request.
+        /// The chunk read request.
         order: ChunkOrder,
         /// The chunk, or `None` if the snapshot no longer exists.
         bytes: Option<Bytes>,
     },
-    /// The storage durably holds this much of a snapshot that the node receives, from its
-    /// beginning: the answer to [`Output::incoming`](crate::Output::incoming). The full length
-    /// means that the storage has verified the digest. If the digest is wrong, the storage discards
-    /// the snapshot and reports zero.
+    /// Snapshot bytes stored: the storage durably holds this much of a snapshot that the node
+    /// receives, from its beginning: the answer to [`Output::incoming`](crate::Output::incoming).
+    /// The full length means that the storage has verified the digest. If the digest is wrong, the
+    /// storage discards the snapshot and reports zero.
+    #[doc(alias = "SnapshotStored")]
     SnapshotHeld {
         /// The snapshot.
         snapshot: SnapshotId,

@@ -107,7 +107,7 @@
 //! let node = |id| Node::new(Config::new(id, id.get()), Restored::empty(members.clone()), start);
 //! let mut nodes = [node(ids[0])?, node(ids[1])?, node(ids[2])?];
 //!
-//! // The first node's patience ends: it asks around, is elected, and opens its term.
+//! // The first node's election timeout expires: it wins a pre-vote and the election.
 //! let now = nodes[0].deadline();
 //! nodes[0].step(now, Input::Timer);
 //! let said = settle(&mut nodes, now);
@@ -134,18 +134,18 @@
 //! Time is divided into [`Term`]s, each with at most one leader (§5.1). A node is a follower, a
 //! pre-candidate, a candidate or a leader ([`RoleKind`], Figure 4); each role owns the data that
 //! only it needs. Every [`Envelope`] carries its sender's term. A node answers a request of an
-//! older term with its current term, and adopts a newer term; `node/prelude.rs` has that rule for
+//! older term with its current term, and adopts a newer term; `node/precheck.rs` has that rule for
 //! all messages.
 //!
 //! ## Elections
 //!
 //! A follower that hears nothing for a random time between one and two [election
-//! timeouts](Config::election_timeout) (§5.2) first asks whether it would be elected
-//! ([`BallotKind::PreVote`], thesis §9.6), which changes nothing at any voter. If a majority says
-//! yes, it starts a new term and requests binding votes ([`BallotKind::Vote`]). A node votes only
-//! for a candidate whose log is at least as up-to-date as its own (§5.4.1), which is one comparison
-//! of [`LogPosition`]s. Term and vote are one record ([`HardState`]), which is durable before any
-//! other node learns of them; the candidate's own vote, too, counts only then.
+//! timeouts](Config::election_timeout) (§5.2; the jitter avoids split votes) first asks whether it
+//! would be elected ([`BallotKind::PreVote`], thesis §9.6), which changes nothing at any voter. If
+//! a majority says yes, it starts a new term and requests binding votes ([`BallotKind::Vote`]). A
+//! node votes only for a candidate whose log is at least as up-to-date as its own (§5.4.1), which
+//! is one comparison of [`LogPosition`]s. Term and vote are one record ([`HardState`]), which is
+//! durable before any other node learns of them; the candidate's own vote, too, counts only then.
 //!
 //! A node that has heard from a leader within an election timeout ignores requests for a vote
 //! (thesis §4.2.3, [`Ignored::LeaderIsAlive`]), so a node that comes back from a partition, or was
@@ -160,16 +160,17 @@
 //!
 //! The leader appends commands ([`Node::propose`]) and sends each peer the entries that it lacks
 //! (§5.3): one message at a time while it looks for the place where the logs agree
-//! ([`PeerPace::Probe`]), then without waiting for answers, within a window of messages and bytes
-//! ([`PeerPace::Replicate`]). A follower refuses entries that do not follow on its log, and hints
-//! at where to look, whole terms at a time ([`AppendOutcome::Refused`]). The leader does not resend
-//! entries that are merely late: with each heartbeat it asks whether the last entry that it sent
-//! has arrived, and a refusal shows that entries are missing. So a transport should keep the order
-//! of AppendEntries, except that the first of each [`Round`], a heartbeat if it has no entries, may
-//! overtake all others. A follower acknowledges the entries that are on its *disk*
-//! ([`AppendOutcome::Accepted`]), once for everything that arrived since the last poll. A leader
-//! whose uncommitted entries would exceed [`Config::uncommitted_bytes_max`] refuses proposals, and
-//! reports by how many bytes ([`ProposeRefusal::Busy`]).
+//! ([`PeerPace::Probe`]), then with pipelining: without waiting for answers, within a window of
+//! messages and bytes ([`PeerPace::Replicate`]). A follower refuses entries that do not follow on
+//! its log, and hints at where to look, whole terms at a time ([`AppendOutcome::Refused`]). The
+//! leader does not resend entries that are merely late: with each heartbeat it asks whether the
+//! last entry that it sent has arrived, and a refusal shows that entries are missing. So a
+//! transport should keep the order of AppendEntries, except that the first of each [`Round`], a
+//! heartbeat if it has no entries, may overtake all others. A follower acknowledges the entries
+//! that are on its *disk* ([`AppendOutcome::Accepted`]), once for everything that arrived since the
+//! last poll. For backpressure, a leader whose uncommitted entries would exceed
+//! [`Config::uncommitted_bytes_max`] refuses proposals, and reports by how many bytes
+//! ([`ProposeRefusal::Busy`]).
 //!
 //! ## Commitment
 //!
@@ -274,7 +275,7 @@
 //! settle(&mut nodes, now);
 //! assert_eq!(nodes[1].status().membership.to_string(), "{n1 n2}");
 //!
-//! // Someone else who still goes by what was seen before is told.
+//! // A change that expects the earlier configuration is refused.
 //! let late = nodes[0].change_membership(now, Timestamp(0), &alone, Some(seen));
 //! assert!(matches!(late, Err(ChangeRefusal::Stale { .. })));
 //! # Ok::<_, Box<dyn std::error::Error>>(())
@@ -392,11 +393,11 @@
 //! storage discards the log, and restores the snapshot's base and no entries. (Otherwise
 //! [`StartError::SnapshotOffLog`].)
 //!
-//! ## Lives and disks
+//! ## Boots and disk epochs
 //!
-//! Every start of a node begins a new life, named by [`Config::seed`]: receipts and answers that
-//! belong to an earlier life do not count ([`QuestionId`]). Every disk that a node runs on is an
-//! [`Incarnation`]. A disk that was repaired, and may have lost entries that the node had
+//! Every boot of a node (a *life*) has an id, [`Config::seed`]: receipts and answers that belong to
+//! an earlier boot do not count ([`QuestionId`]). Every disk that a node runs on has a disk epoch,
+//! an [`Incarnation`]. A disk that was repaired, and may have lost entries that the node had
 //! acknowledged, begins a new one, higher than all before. Peers then forget what the node
 //! acknowledged on the old disk ([`Event::PeerReborn`]) and drop late messages from it
 //! ([`Ignored::StaleIncarnation`]). The storage reports how far the lost entries may have gone
@@ -421,13 +422,13 @@
 //!
 //! [`Node::receive`] applies that rule where votes, acknowledgements and read confirmations are
 //! counted, and ignores messages of another cluster. [`Admission`] decides which nodes may connect
-//! at all.
+//! at all, and [`Founding`] makes the initial members wait for each other at bootstrap.
 //!
-//! ## Fates
+//! ## Outcomes
 //!
 //! A node refuses a request at once, with a reason, and changes nothing: [`ProposeRefusal`] (which
 //! hands the commands back), [`ReadRefused`], [`ChangeRefusal`], [`TransferRefusal`]. An accepted
-//! proposal or membership change has one of three fates:
+//! proposal or membership change has one of three outcomes (*fates*):
 //!
 //! - [`Fate::Committed`]: it is committed for ever, and comes in [`Output::committed`];
 //! - [`Fate::Superseded`]: another entry was committed instead, so no state machine ever applies
@@ -455,13 +456,12 @@
 //!
 //! The data types (`types`, `entry`, `membership`, `message`, `snapshot`, `write`, `restored`,
 //! `input`, `output`, `event`, `refusal`, `status`, `config`) and the pure parts (`log`, `entries`,
-//! `configurations`, `progress`, `random`, `admission`) do not use `Node`. `node.rs` has the
-//! public methods, `node/prelude.rs` the checks that every message passes. Each other file below
-//! `node/` has one conversation from its first request to its last reply: `election`,
-//! `replication`, `commit`, `read`, `change`, `transfer`, `snapshot`. `role` moves a node between
-//! the roles, and `outbox` holds messages back until the disk has what they promise. Tests use
-//! `invariants`, which checks a node after every step, and model checkers use `timeless` and
-//! `fingerprint`.
+//! `configurations`, `progress`, `random`, `admission`) do not use `Node`. `node.rs` has the public
+//! methods, `node/precheck.rs` the checks that every message passes. Each other file below `node/`
+//! has one conversation from its first request to its last reply: `election`, `replication`,
+//! `commit`, `read`, `change`, `transfer`, `snapshot`. `role` moves a node between the roles, and
+//! `outbox` holds messages back until the disk has what they promise. Tests use `invariants`, which
+//! checks a node after every step, and model checkers use `time_abstraction` and `fingerprint`.
 //!
 //! # What is not here
 //!

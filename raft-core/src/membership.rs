@@ -138,14 +138,16 @@ impl Membership {
         named.binary_search_by_key(&id, |(id, _)| *id).ok().map(|at| named[at].1)
     }
 
-    /// The name of the cluster, if it has one: the directory of the leader that first named it.
+    /// Cluster id, if there is one: the directory id of the leader that first recorded it.
+    #[doc(alias = "cluster_id")]
     #[must_use]
     pub fn cluster(&self) -> Option<DirectoryId> {
         self.lists.cluster
     }
 
-    /// Adds names to the same members: the cluster and the directories that are not named already.
-    /// Ignores directories of other nodes.
+    /// Records ids for the same members: the cluster id, and the directory ids that are not
+    /// recorded already. Ignores directories of other nodes.
+    #[doc(alias = "with_directory_ids")]
     #[must_use]
     pub fn named(
         &self,
@@ -214,11 +216,13 @@ impl Membership {
         Ok(self.name((*rest.lists).clone()))
     }
 
-    /// The next configuration to append on the way from this one to `target`, neither of them
-    /// joint. It is the target itself if at most one voter joins or leaves, because then every
-    /// majority of one overlaps every majority of the other (thesis §4.1); else it is the joint one
-    /// (§6). A member keeps the directory that is named here: a node with another directory is
-    /// another member, and can only replace the first after that has left.
+    /// Next step of a membership change: the next configuration to append on the way from this one
+    /// to `target`, neither of them joint. It is the target itself if at most one voter joins or
+    /// leaves, because then every majority of one overlaps every majority of the other (thesis
+    /// §4.1); else it is the joint one (§6). A member keeps the directory that is named here: a
+    /// node with another directory is another member, and can only replace the first after that has
+    /// left.
+    #[doc(alias("next_step", "joint consensus"))]
     #[must_use]
     pub fn toward(&self, target: &Self) -> Self {
         let missing_in = |ids: &[NodeId], others: &[NodeId]| {

@@ -23,7 +23,7 @@ pub struct Envelope {
     pub to: NodeId,
     /// The sender's term, durable at the sender.
     pub term: Term,
-    /// The sender's incarnation.
+    /// The sender's disk epoch.
     pub incarnation: Incarnation,
     /// The message.
     pub message: Message,
@@ -69,14 +69,14 @@ pub enum Message {
     },
     /// A follower asks at which index a linearizable read may be served (thesis §6.4).
     ReadIndex {
-        /// The follower's number for the request.
+        /// The request id, chosen by the follower.
         ticket: QuestionId,
         /// Whether the leader may answer from its lease (thesis §6.4.1).
         lease: bool,
     },
     /// The leader's answer to [`Message::ReadIndex`].
     ReadIndexReply {
-        /// The number of the request.
+        /// The request id.
         ticket: QuestionId,
         /// The index that a read must wait for, confirmed after the request arrived; `None` if the
         /// leader refuses the request, or stopped leading before it could answer.
@@ -109,13 +109,15 @@ pub enum Message {
     TimeoutNow,
 }
 
-/// The number of a question, unique over all lives of the node that asks. So the node never takes
-/// the answer to an earlier question, or to one from before a restart, for the answer to this one.
+/// Request id, unique over all boots of the requesting node. So the node never takes the reply to
+/// an earlier request, or to one from before a restart, for the reply to this one.
+#[doc(alias = "RequestId")]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct QuestionId {
-    /// The life of the node: its seed, new at every start.
+    /// Boot id of the node: its seed, new at every start.
+    #[doc(alias = "boot_id")]
     pub life: u64,
-    /// Counts the questions of that life, from 1.
+    /// Sequence number of the request within that boot, from 1.
     pub number: u64,
 }
 

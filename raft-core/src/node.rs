@@ -90,12 +90,13 @@ pub struct Node {
     /// This node's own incarnation, and the newest disk that it has heard of each other node.
     incarnation: Incarnation,
     disks: Vec<PeerDisk>,
-    /// The directory of the candidate that has this node's vote, unless that is from an earlier life.
+    /// The directory of the candidate that has this node's vote, unless that is from an earlier
+    /// boot.
     voted_directory: Option<DirectoryId>,
     cluster: Option<DirectoryId>,
     /// The last entry that this node may have acknowledged and lost; the default if there is none.
     lost: LogPosition,
-    /// Counts the questions of this life: campaigns, and requests for a read index.
+    /// Counts the request ids of this boot: campaigns, and requests for a read index.
     questions: u64,
     /// Runs of entries that were proposed here and whose fate is not known yet, in log order.
     proposals: VecDeque<(LogPosition, LogPosition)>,
@@ -274,7 +275,8 @@ impl Node {
 
     /// Sets the earliest time at which this node may campaign; by default there is none. The node
     /// still votes, and follows any leader. This is for a caller that has a reason to wait: all
-    /// members should take part in founding a cluster.
+    /// members should take part in the bootstrap of a cluster.
+    #[doc(alias = "bootstrap")]
     pub fn campaign_from(&mut self, moment: Instant) {
         self.campaigns_from = moment;
     }

@@ -37,14 +37,14 @@ pub struct Output {
     /// [`Write`](crate::Write::snapshot) with it is durable, so a state machine that keeps its state
     /// on disk is never ahead of an empty log. Report [`Input::Applied`](crate::Input::Applied) when done.
     pub restore: Option<Snapshot>,
-    /// Committed entries to apply, in order, each at most once per life of the node, without a gap
+    /// Committed entries to apply, in order, each at most once per boot of the node, without a gap
     /// except where `restore` fills it. Report [`Input::Applied`](crate::Input::Applied) when done.
     pub committed: Committed,
     /// Reads whose index is known, or that failed.
     pub reads: Vec<ReadOutcome>,
-    /// The fates of proposals that this node accepted.
+    /// The outcomes of proposals that this node accepted.
     pub proposals: Vec<ProposalOutcome>,
-    /// The fates of membership changes that this node accepted.
+    /// The outcomes of membership changes that this node accepted.
     pub changes: Vec<ChangeOutcome>,
     /// A snapshot is due: the log has grown enough since the last one, as
     /// [`Config::snapshot_after_bytes`](crate::Config) says. A caller that cannot take one may
@@ -136,18 +136,20 @@ pub struct Proposed {
     pub last: LogPosition,
 }
 
-/// The fate of a run of proposed entries of one term.
+/// The outcome of a run of proposed entries of one term.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct ProposalOutcome {
     /// The first of them.
     pub first: LogPosition,
     /// The last of them.
     pub last: LogPosition,
-    /// Their fate.
+    /// Their outcome.
+    #[doc(alias = "outcome")]
     pub fate: Fate,
 }
 
-/// The three possible fates of a proposal.
+/// Outcome of a proposal or a membership change.
+#[doc(alias = "outcome")]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Fate {
     /// The entries are committed for ever; they come, or came, in [`Output::committed`].
@@ -163,8 +165,9 @@ pub enum Fate {
 pub struct ChangeOutcome {
     /// The position that [`Node::change_membership`](crate::Node::change_membership) returned.
     pub change: LogPosition,
-    /// Committed: the target is in effect and committed, and any joint phase is over. Superseded:
-    /// the change never has an effect. Unknown: this node cannot tell.
+    /// Outcome of the change. Committed: the target is in effect and committed, and any joint phase
+    /// is over. Superseded: the change never has an effect. Unknown: this node cannot tell.
+    #[doc(alias = "outcome")]
     pub fate: Fate,
 }
 

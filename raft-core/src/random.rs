@@ -1,4 +1,4 @@
-//! The only source of randomness: election timeouts from a seed (§5.2).
+//! The only source of randomness: the jitter of election timeouts, from a seed (§5.2).
 
 use core::time::Duration;
 

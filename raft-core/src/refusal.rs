@@ -25,7 +25,8 @@ pub enum ProposeRefusal {
         /// The leader of the current term, if known.
         hint: Option<NodeId>,
     },
-    /// Too many entries are waiting to be committed.
+    /// Backpressure: too many entries are waiting to be committed.
+    #[doc(alias = "backpressure")]
     Busy {
         /// How many bytes the proposal is over [`Config::uncommitted_bytes_max`](crate::Config).
         bytes_over: u64,
@@ -78,11 +79,12 @@ pub enum ReadRefused {
     NoLeader,
     /// The leader lost its leadership before the read was confirmed; it may have been this node.
     LeadershipLost,
-    /// [`Config::waiting_reads_max`](crate::Config) reads wait already.
+    /// Backpressure: [`Config::waiting_reads_max`](crate::Config) reads wait already.
+    #[doc(alias = "backpressure")]
     Busy,
     /// The requested index is not known to be committed here after an election timeout.
     NotReached {
-        /// The index that is.
+        /// The commit index of this node.
         commit: LogIndex,
     },
 }
@@ -192,8 +194,9 @@ pub enum TransferRefusal {
     NotAVoter,
     /// The target has not answered for an election timeout; without a target, no voter has.
     NotAlive,
-    /// The target is still loading its state, and as a leader would keep every client waiting.
-    /// Without a target, all voters that answer are loading, and `to` has most of the log.
+    /// Apply lag: the target is still loading its state, and as a leader would keep every client
+    /// waiting. Without a target, all voters that answer are loading, and `to` has most of the log.
+    #[doc(alias = "apply lag")]
     Loading {
         /// The target, or the node with most of the log.
         to: NodeId,

@@ -88,8 +88,9 @@ impl Snapshot {
     }
 }
 
-/// A request to read a chunk of a stored snapshot for a peer; answer it with
+/// Chunk read request: asks the storage for a chunk of a snapshot, for a peer. Answer it with
 /// [`Input::ChunkRead`](crate::Input::ChunkRead).
+#[doc(alias = "ChunkReadRequest")]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct ChunkOrder {
     /// The peer that requested it.
@@ -102,10 +103,11 @@ pub struct ChunkOrder {
     pub bytes_max: u64,
 }
 
-/// A storage step for a snapshot that this node receives. The storage answers each
-/// request with how much of the snapshot it then holds
+/// Snapshot download step: a request to the storage about a snapshot that this node receives. The
+/// storage answers each with how much of the snapshot it then holds
 /// ([`Input::SnapshotHeld`](crate::Input::SnapshotHeld)), except [`Incoming::Abandon`], which has
 /// no answer.
+#[doc(alias("IncomingSnapshot", "snapshot download"))]
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Incoming {
     /// Prepare for this snapshot, and report how much of it is already there.

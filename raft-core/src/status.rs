@@ -59,9 +59,10 @@ pub struct Status {
     pub commit: LogIndex,
     /// The greatest index that its state machine has reported as applied.
     pub applied: LogIndex,
-    /// Whether the state machine has applied all committed entries, except as many as may always be
-    /// in flight. While it restores a snapshot, or applies a long log, this node lets others lead
-    /// if it can.
+    /// No apply lag: whether the state machine has applied all committed entries, except as many as
+    /// may always be in flight. While it restores a snapshot, or applies a long log, this node lets
+    /// others lead if it can.
+    #[doc(alias = "apply lag")]
     pub loaded: bool,
     /// The last entry that is no longer in the log (§7).
     pub base: LogPosition,
@@ -90,10 +91,12 @@ pub struct PeerStatus {
     pub next_index: LogIndex,
     /// Whether it answered within the last election timeout.
     pub recently_active: bool,
-    /// The index that its state machine has applied, if that is known to be still loading its
-    /// state.
+    /// Apply lag: the applied index of the peer, if its state machine is known to lag behind the
+    /// log.
+    #[doc(alias = "apply lag")]
     pub loading: Option<LogIndex>,
-    /// How the leader sends to it.
+    /// Replication state: how the leader sends to it.
+    #[doc(alias = "replication_state")]
     pub pace: PeerPace,
 }
 
@@ -108,13 +111,15 @@ impl PeerStatus {
     }
 }
 
-/// How a leader sends to a peer (§5.3, §7).
+/// Replication state: how a leader sends to a peer (§5.3, §7).
+#[doc(alias("ReplicationState", "ProgressState"))]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize), serde(rename_all = "kebab-case"))]
 pub enum PeerPace {
     /// The leader does not know yet where the logs agree, and sends one message at a time.
     Probe,
-    /// The leader sends without waiting for answers, within a window.
+    /// Pipelining: the leader sends without waiting for answers, within a window.
+    #[doc(alias = "pipelining")]
     Replicate,
     /// The peer fetches a snapshot, because its log ends before the leader's begins.
     Snapshot {

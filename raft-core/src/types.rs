@@ -71,9 +71,10 @@ impl fmt::Display for GroupId {
     }
 }
 
-/// The number of the disk that a node runs on. A disk that lost entries which the node had
-/// acknowledged (a repaired log) begins a new incarnation, higher than all before: what the node
-/// acknowledged in an earlier one no longer counts.
+/// Disk epoch: the number of the disk that a node runs on. A disk that lost entries which the node
+/// had acknowledged (a repaired log) begins a new incarnation, higher than all before: what the
+/// node acknowledged in an earlier one no longer counts.
+#[doc(alias("DiskEpoch", "epoch"))]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Incarnation(pub u64);
@@ -84,9 +85,11 @@ impl fmt::Display for Incarnation {
     }
 }
 
-/// The random number of the directory in which a node keeps its log, drawn when the directory was
-/// created. With the [`NodeId`] it identifies a member: a node that comes back with an empty
-/// directory has lost its votes and its log, and is a new member under an old number. Never zero.
+/// Data directory id: a random number, drawn when the directory of a node's log was created. With
+/// the [`NodeId`] it identifies a member: a node that comes back with an empty directory has lost
+/// its votes and its log, and is a new member under an old number. Never zero. A cluster id has
+/// this type, too.
+#[doc(alias("ClusterId", "StorageId"))]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct DirectoryId(NonZeroU128);
 

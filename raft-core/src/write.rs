@@ -1,6 +1,6 @@
 //! The writes of a node: a [`Write`] goes out, and its [`Receipt`] comes back once it is durable.
 //!
-//! A receipt can only be made by consuming its write, and it names the node's life and the write's
+//! A receipt can only be made by consuming its write, and it names the node's boot and the write's
 //! number, so it cannot be forged, used twice or carried over a restart. The node holds back
 //! everything that a write promises to others until it has the receipt.
 
@@ -54,8 +54,8 @@ pub struct Write {
 /// The identity that a receipt shares with its write.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Ticket {
-    /// The life of the node that handed out the write: its seed, new at every start. `None` for a
-    /// write that no node handed out.
+    /// The boot id of the node that handed out the write: its seed, new at every start. `None` for
+    /// a write that no node handed out.
     pub(crate) life: Option<u64>,
     pub(crate) number: u64,
     pub(crate) mark: LogMark,
@@ -63,7 +63,7 @@ pub(crate) struct Ticket {
 
 impl Write {
     /// A write that no node handed out, for tests of a storage layer: its receipt belongs to no
-    /// node's life, so every node ignores it.
+    /// node's boot, so every node ignores it.
     pub fn detached(
         hard_state: Option<HardState>,
         truncate_from: Option<LogIndex>,
@@ -145,7 +145,8 @@ impl Write {
     }
 }
 
-/// Proof that a [`Write`] is durable.
+/// Durability acknowledgement: proof that a [`Write`] is durable.
+#[doc(alias = "WriteAck")]
 #[derive(Debug, PartialEq, Eq)]
 pub struct Receipt {
     pub(crate) ticket: Ticket,

@@ -25,22 +25,24 @@ const INDEX_MAX: u64 = 1 << 62;
 /// clients.
 const LEFT_OUT: u64 = 1 << 32;
 
-/// Creates the data directory of a node whose cluster begins with a
+/// Bootstraps from a backup: creates the data directory of a node whose cluster begins with a
 /// [snapshot](crate::StateMachine::snapshot) instead of an empty log. `position` is the last entry
 /// that the snapshot contains (dissertation §5.1: the state, and the last included index and term).
 /// Then start the node.
 ///
-/// Do this for **every** first member, each with the same snapshot, position and time, and the same
-/// `cluster` and `peers`. The id of the new cluster is derived from these, so a node with another
-/// backup, or with none, is refused. Give the cluster another name than the old one. The new log begins four billion indexes after `position`: clients may remember
-/// indexes that the old cluster used after the backup, and these must not be used again.
-/// `timestamp` must not be earlier than that of any entry in the snapshot.
+/// Do this for **every** initial member, each with the same snapshot, position and time, and the
+/// same `cluster` and `peers`. The id of the new cluster is derived from these, so a node with
+/// another backup, or with none, is refused. Give the cluster another name than the old one. The
+/// new log begins four billion indexes after `position`: clients may remember indexes that the old
+/// cluster used after the backup, and these must not be used again. `timestamp` must not be earlier
+/// than that of any entry in the snapshot.
 ///
 /// Reads `snapshot` to its end, and blocks the thread while it reads and writes. After a crash
 /// either the complete directory exists or none.
 ///
 /// # Errors
 /// If the configuration is invalid, or the directory is not empty or cannot be written.
+#[doc(alias = "bootstrap")]
 pub fn restore_backup(
     config: &NodeConfig,
     position: LogPosition,

@@ -29,26 +29,30 @@ pub struct NodeConfig {
     pub data_dir: PathBuf,
     /// The address on which this node listens for the other nodes. Port 0 takes any free port.
     pub listen: SocketAddr,
-    /// The first members of the cluster, each with its address as `host:port`; this node is among
+    /// The initial members of the cluster, each with its address as `host:port`; this node is among
     /// them unless it [joins](Self::join). Later the log determines the members, and the nodes send
     /// each other their addresses; then this list only helps to find the first of them.
+    #[doc(alias("initial_members", "initial_cluster"))]
     pub peers: BTreeMap<NodeId, String>,
-    /// Forbids this node to bootstrap a cluster: it is not a first member, and waits until it is
+    /// Forbids this node to bootstrap a cluster: it is not an initial member, and waits until it is
     /// [added](crate::RaftHandle::add_member). Without this, an empty node waits only if one of its
     /// `peers` has a cluster. Ignored once the node has a vote or an entry.
     pub join: bool,
-    /// How long a node that founds a cluster waits for all other first members; 3 s unless set.
-    /// After that a majority is enough. It has no effect on a node that has a log. A majority that
-    /// has lost its disks looks like one that has never run, so a longer wait gives a node that
-    /// knows better more time to answer.
+    /// Bootstrap timeout: how long a node that bootstraps a cluster waits for all other initial
+    /// members; 3 s unless set. After that a majority is enough. It has no effect on a node that
+    /// has a log. A majority that has lost its disks looks like one that has never run, so a longer
+    /// wait gives a node that still has its log more time to answer.
+    #[doc(alias = "bootstrap_timeout")]
     pub founding_patience: Duration,
     /// The address at which the others reach this node, as `host:port`. The nodes send it to each
     /// other. Unless set, the others use the address in their own `peers`: that suits a cluster
     /// that never moves, or whose nodes reach each other at different addresses. A node that joins,
     /// and is not among its `peers`, sends the address on which it listens unless this is set.
     pub advertise: Option<String>,
-    /// Further information about this node for the others, such as its address for clients; at most
-    /// 256 bytes without control characters. They get it in [`PeerLink::note`](crate::PeerLink).
+    /// Member metadata: free text about this node for the others, such as its address for clients;
+    /// at most 256 bytes without control characters. They get it in
+    /// [`PeerLink::note`](crate::PeerLink).
+    #[doc(alias = "metadata")]
     pub note: String,
     /// How this node and its peers authenticate each other:
     /// [`PlaintextOnLoopback`](PeerSecurity::PlaintextOnLoopback) unless set.
@@ -82,16 +86,17 @@ pub struct NodeConfig {
     pub command_bytes_max: u64,
     /// The size of one segment file of the log; 16 MiB unless set.
     pub segment_bytes: u64,
-    /// A node takes a [snapshot](crate::StateMachine::snapshot) and deletes the log before it when
-    /// the applied commands since the last one are as long as that, but not before they have this
-    /// many bytes; 64 MiB unless set. A start reads a snapshot and applies the commands after it
-    /// again. While a leader brings another node up to date, it lets its log grow further, by at
-    /// most the size of its last snapshot, so that the node need not fetch one snapshot after
-    /// another.
+    /// Snapshot threshold: a node takes a [snapshot](crate::StateMachine::snapshot) and compacts
+    /// the log when the commands applied since the last snapshot have as many bytes as that
+    /// snapshot, and at least this many; 64 MiB unless set. A start reads a snapshot and applies
+    /// the commands after it again. While a leader brings another node up to date, it lets its log
+    /// grow further, by at most the size of its last snapshot, so that the node need not fetch one
+    /// snapshot after another.
+    #[doc(alias("snapshot_threshold", "compaction"))]
     pub snapshot_after_bytes: u64,
-    /// With this many bytes of applied commands a node takes a snapshot although the last one is
-    /// longer; 128 MiB unless set. This limits the memory for the log, and the time to start. It has
-    /// no effect below `snapshot_after_bytes`.
+    /// Upper bound of the snapshot threshold: with this many bytes of applied commands a node takes
+    /// a snapshot, even if the last one is larger; 128 MiB unless set. This limits the memory for
+    /// the log, and the time to start. It has no effect below `snapshot_after_bytes`.
     pub snapshot_after_bytes_max: u64,
     /// How many bytes of log entries a node keeps although its snapshot contains them, so that a
     /// node that was away for a while need not fetch the snapshot; 16 MiB unless set.
@@ -99,13 +104,13 @@ pub struct NodeConfig {
     /// The maximum rate at which a snapshot is read for another node, in bytes per second; 64 MiB
     /// unless set.
     pub snapshot_bytes_per_second_max: u64,
-    /// How long the node waits between two checks of closed log files; a minute unless set, and
-    /// zero turns the checks off. Each check reads one file again, to find damage while the others
-    /// can still repair it.
+    /// Scrubbing interval: the time between two checks of closed log segments; a minute unless set,
+    /// and zero turns the checks off. Each check reads one file again, to find damage while the
+    /// others can still repair it.
     pub scrub_interval: Duration,
     /// Lets a node start that is the only voter and whose log is damaged. Without this it refuses,
     /// because no other node has the lost entries. With this it keeps the entries before the
-    /// damage, and sets the damaged files aside. If the state machine has
+    /// damage, and quarantines the damaged files. If the state machine has
     /// [saved](crate::StateMachine::saved) a later state, the log begins again there.
     pub accept_data_loss: bool,
 }
@@ -206,7 +211,7 @@ impl NodeConfig {
         self.raft(0).validate().map_err(ConfigError::from)
     }
 
-    /// The first members of the cluster, as far as this node knows.
+    /// The initial members of the cluster, as far as this node knows.
     pub(crate) fn first_members(&self) -> impl Iterator<Item = NodeId> + '_ {
         self.peers.keys().copied().filter(|&id| !self.join || id != self.id)
     }

@@ -149,12 +149,12 @@ impl Driver {
         self.node.deadline().min(publish_due).min(give_up_at).min(self.bootstrap.due)
     }
 
-    /// Delays bulk input while the disk or the state machine lags.
+    /// Backpressure: delays bulk input while the disk or the state machine lags.
     ///
-    /// Proposals also wait until the previous ones are durable here or committed, whichever comes
-    /// first. Those that arrive meanwhile form one batch, which costs every node one turn, one sync
-    /// and one message, whatever its size. Neither a slow local disk nor a slow network can delay
-    /// them alone.
+    /// Group commit: proposals also wait until the previous ones are durable here or committed,
+    /// whichever comes first. Those that arrive meanwhile form one batch, which costs every node
+    /// one turn, one sync and one message, whatever its size. Neither a slow local disk nor a slow
+    /// network can delay them alone.
     fn gate(&self) -> Gate {
         let backlog = self.wal.backlog_bytes();
         let previous_is_done = backlog == 0 || self.state.proposals.is_empty();

@@ -40,11 +40,12 @@ pub enum NotApplied {
     /// This node was removed from the cluster.
     #[error("this node is no longer a member of the cluster; stop it, and use another node")]
     NotAMember,
-    /// A queue is full. Try again later, with fewer requests at a time.
+    /// Backpressure: a queue is full. Try again later, with fewer requests at a time.
+    #[doc(alias("Overloaded", "backpressure"))]
     #[error("the cluster is overloaded; try again later")]
     Busy,
-    /// The disk of the leader is full, and no other node could take over: that of its log, or of its
-    /// [state machine](crate::NoRoom). Writes resume automatically when there is space.
+    /// The disk of the leader is full, and no other node could take over: that of its log, or of
+    /// its [state machine](crate::NoRoom). Writes resume automatically when there is space.
     #[error("the disk of the leader is full; make room there, then writes go on")]
     DiskFull,
     /// The leader that accepted the command lost its leadership, and the next leader replaced the
@@ -73,7 +74,8 @@ pub enum NotApplied {
     LogMissing,
 }
 
-/// Why the outcome of a command is unknown.
+/// Indeterminate outcome: why it is unknown whether a command was applied.
+#[doc(alias = "Indeterminate")]
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Unknown {
@@ -113,7 +115,8 @@ pub enum ReadError {
     /// This node was removed from the cluster, so its state no longer gets updates.
     #[error("this node is no longer a member of the cluster; stop it, and use another node")]
     NotAMember,
-    /// Too many reads wait already. Try again later.
+    /// Backpressure: too many reads wait already. Try again later.
+    #[doc(alias("Overloaded", "backpressure"))]
     #[error("too many reads are waiting; try again later")]
     Busy,
     /// The request timed out before this node's state was recent enough.
@@ -183,15 +186,16 @@ pub enum StartError {
     /// The log cannot be opened.
     #[error(transparent)]
     Log(#[from] raft_wal::OpenError),
-    /// The log was read, but its content is not that of a Raft node: it is damaged in a way that
-    /// its checksums do not detect.
+    /// Invalid log: it was read, but its content is not that of a Raft node: it is damaged in a way
+    /// that its checksums do not detect.
+    #[doc(alias = "InvalidLog")]
     #[error("{0}; do not delete the data directory, find out what changed it")]
     Restored(raft_core::StartError),
     /// The snapshot in the data directory cannot be restored.
     #[error("{0}; run the version of this program that wrote it, or a newer one")]
     Snapshot(Fatal),
-    /// The files of a state machine that [saves](crate::StateMachine::saved) its state are missing, too
-    /// old, or from another log or [cluster](crate::StateMachine::saved_cluster).
+    /// The files of a state machine that [saves](crate::StateMachine::saved) its state are missing,
+    /// too old, or from another log or [cluster](crate::StateMachine::saved_cluster).
     #[error("the state machine's own files: {0}")]
     State(#[source] std::io::Error),
     /// The Raft port cannot be bound.
@@ -205,7 +209,8 @@ pub enum StartError {
     /// The data directory cannot be made from a [backup](crate::restore_backup).
     #[error("cannot make a data directory from the backup: {0}")]
     Backup(#[source] std::io::Error),
-    /// This group runs on the [`Host`](crate::Host) already.
+    /// Already running: this group runs on the [`Host`](crate::Host).
+    #[doc(alias = "AlreadyRunning")]
     #[error("the group {} runs here already", .0.0)]
     GroupRuns(GroupId),
     /// The system cannot start a thread.
@@ -282,9 +287,10 @@ pub enum Fatal {
     /// continue: a program should exit with code 4.
     #[error(transparent)]
     Disk(#[from] WalError),
-    /// The log's disk or the state machine no longer responds: the node could not close its log
-    /// while it stopped. Acknowledged entries are safe. A program should exit with code 4, by
-    /// [`std::process::exit`], because a thread may hang in a system call for ever.
+    /// I/O timeout: the log's disk or the state machine no longer responds, so the node could not
+    /// close its log while it stopped. Acknowledged entries are safe. A program should exit with
+    /// code 4, by [`std::process::exit`], because a thread may hang in a system call for ever.
+    #[doc(alias = "IoTimeout")]
     #[error(
         "the disk of the log does not answer, or the state machine hangs; the log could not be closed"
     )]
@@ -297,13 +303,15 @@ pub enum Fatal {
     #[error("the state machine panicked in {during}: {message}")]
     #[non_exhaustive]
     Panicked {
-        /// The operation that it was in, for people to read.
+        /// The name of the operation that panicked, for messages.
         during: &'static str,
         /// The message of the panic.
         message: String,
     },
-    /// This node has bootstrapped a cluster, or was restored, but its peers have a cluster in which
-    /// its number belongs to another data directory. A program should exit with code 3.
+    /// Directory id mismatch: this node has bootstrapped a cluster, or was restored, but its peers
+    /// have a cluster in which its node id belongs to another data directory. A program should exit
+    /// with code 3.
+    #[doc(alias = "DirectoryIdMismatch")]
     #[error(
         "{by} knows this node with another data directory, so this one is not part of the cluster. Put that directory \
          back; or keep a copy of this one, empty it, start the node again, and remove and add it"
@@ -312,8 +320,10 @@ pub enum Fatal {
         /// The node that reports it.
         by: NodeId,
     },
-    /// This node cannot form a cluster with its peers: they were told other first members, or have
-    /// begun with another backup or without one. A program should exit with code 3.
+    /// Bootstrap conflict: this node cannot form a cluster with its peers. They are configured with
+    /// other initial members, or have begun with another backup or without one. A program should
+    /// exit with code 3.
+    #[doc(alias = "BootstrapConflict")]
     #[error(
         "this node cannot found a cluster: {by} says that {why}. Start all first members with the same list of peers, and \
          either all empty or all restored from the same backup. To add this node to a cluster that exists, empty its data directory"

@@ -1,4 +1,4 @@
-//! The handle by which a program uses its node: proposals, reads, operator requests, status.
+//! The handle by which a program uses its node: proposals, reads, admin requests, status.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -35,19 +35,23 @@ use crate::telemetry::events::{Events, NodeEvent, Readers};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Consistency {
-    /// Reflects every write that any node acknowledged before the read began (thesis §6.4). Costs
-    /// one round of messages, which all waiting reads share; works on followers too.
+    /// Linearizable read by ReadIndex: reflects every write that any node acknowledged before the
+    /// read began (thesis §6.4). Costs one round of messages, which all waiting reads share; works
+    /// on followers too.
+    #[doc(alias = "ReadIndex")]
     Linearizable,
-    /// Gives the same guarantee, but the leader answers without a round of messages while its lease
-    /// holds (thesis §6.4.1): after a majority has heard from the leader, no other node can be
-    /// elected for an election timeout. This costs nothing on the leader, and one request to the
+    /// Lease read: linearizable too, but the leader answers without a round of messages while its
+    /// lease holds (thesis §6.4.1): after a majority has heard from the leader, no other node can
+    /// be elected for an election timeout. This costs nothing on the leader, and one request to the
     /// leader on a follower.
     ///
     /// Needs [`NodeConfig::lease_clock_drift_ppm`], the assumed bound on clock drift. While no
     /// lease holds, because leases are off, or leadership is new or being transferred, this is
     /// [`Linearizable`](Self::Linearizable): slower, never staler.
+    #[doc(alias = "LeaseRead")]
     Lease,
-    /// Reflects the entry at this index, such as the caller's own last write.
+    /// Read-your-writes: reflects the entry at this index, such as the caller's own last write.
+    #[doc(alias = "ReadYourWrites")]
     AtLeast(LogIndex),
     /// Reflects only the entries that this node has applied, however old.
     Stale,
@@ -151,7 +155,8 @@ impl<S: StateMachine> RaftHandle<S> {
     /// at most [`NodeConfig::request_timeout`], and blocks no thread while a batch is applied.
     ///
     /// # Errors
-    /// If the local state did not become fresh enough in time, or a batch took longer. It is always safe to try again.
+    /// If the local state did not become fresh enough in time, or a batch took longer. It is always
+    /// safe to try again.
     pub async fn read(&self, consistency: Consistency) -> Result<ReadGuard<'_, S>, ReadError> {
         self.read_within(consistency, self.shared.request_timeout).await
     }
@@ -202,8 +207,8 @@ impl<S: StateMachine> RaftHandle<S> {
         checked(timeout_at(deadline, lock.read()).await.map_err(|_| ReadError::Timeout)?)
     }
 
-    /// Answers a question about the state, as [`read`](Self::read) does, without a guard: so the
-    /// caller can ask again in the same function, and hold the result over an `.await`.
+    /// Runs a query on the state, as [`read`](Self::read) does, but without a guard: so the caller
+    /// can read again in the same function, and hold the result over an `.await`.
     ///
     /// # Errors
     /// The same as for [`read`](Self::read).
@@ -215,9 +220,10 @@ impl<S: StateMachine> RaftHandle<S> {
         self.read(consistency).await.map(|state| question(&state))
     }
 
-    /// Replicates several commands at once, and returns the result of each, in the same order. They
-    /// share messages and syncs, so this is much faster than one after the other. Each is decided
-    /// on its own, and other commands may come in between.
+    /// Proposes a batch: replicates several commands at once, and returns the result of each, in
+    /// the same order. They share messages and syncs, so this is much faster than one after the
+    /// other. Each is decided on its own, and other commands may come in between.
+    #[doc(alias = "batch")]
     pub async fn propose_all(
         &self,
         commands: impl IntoIterator<Item = Bytes>,
@@ -225,9 +231,9 @@ impl<S: StateMachine> RaftHandle<S> {
         join_all(commands.into_iter().map(|command| self.propose(command))).await
     }
 
-    /// Returns read access to the local state, however old the state is. **Blocks the thread** while
-    /// a batch is applied, so async code uses [`read`](Self::read) with [`Consistency::Stale`]: a
-    /// blocked worker of the runtime delays heartbeats.
+    /// Returns read access to the local state, however old the state is. **Blocks the thread**
+    /// while a batch is applied, so async code uses [`read`](Self::read) with
+    /// [`Consistency::Stale`]: a blocked worker of the runtime delays heartbeats.
     ///
     /// # Panics
     /// After [`take_state`](Self::take_state), any use of the guard panics.
@@ -335,6 +341,7 @@ impl<S: StateMachine> RaftHandle<S> {
     ///
     /// # Errors
     /// See [`OrderError`].
+    #[doc(alias = "add_learner")]
     pub async fn add_member(
         &self,
         id: NodeId,
@@ -344,11 +351,12 @@ impl<S: StateMachine> RaftHandle<S> {
         self.add_member_with_note(id, address, "", timeout).await
     }
 
-    /// [`add_member`](Self::add_member) with the node's note, which the other nodes use until the
-    /// node sends its own ([`NodeConfig::note`]).
+    /// Adds a learner with member metadata: [`add_member`](Self::add_member) with a note, which the
+    /// other nodes use until the node sends its own ([`NodeConfig::note`]).
     ///
     /// # Errors
     /// The same as for [`add_member`](Self::add_member).
+    #[doc(alias = "add_member_with_metadata")]
     pub async fn add_member_with_note(
         &self,
         id: NodeId,
@@ -381,13 +389,14 @@ impl<S: StateMachine> RaftHandle<S> {
         self.change(Edit::Remove(id, None), timeout).await
     }
 
-    /// Removes a member, unless the members have changed after this index of the log. So a request
-    /// that timed out and arrives late does not remove a replacement with the same id. A leader of
-    /// an earlier release ignores the index.
+    /// Conditional removal: removes a member, unless the members have changed after this index of
+    /// the log. So a request that timed out and arrives late does not remove a replacement with the
+    /// same id. A leader of an earlier release ignores the index.
     ///
     /// # Errors
     /// [`ChangeRefusal::Stale`](crate::ChangeRefusal::Stale) if they have changed; see
     /// [`OrderError`].
+    #[doc(alias = "remove_member_if_unchanged")]
     pub async fn remove_member_as_of(
         &self,
         id: NodeId,
@@ -397,14 +406,15 @@ impl<S: StateMachine> RaftHandle<S> {
         self.change(Edit::Remove(id, Some(index)), timeout).await
     }
 
-    /// Makes exactly these members the voters, in one change: for instance to replace all machines
-    /// at once, after their successors were added. Removes the other voters; other learners stay.
-    /// Waits until the new voters have caught up. Works on any node and is safe to repeat, as
-    /// [`add_member`](Self::add_member) is.
+    /// Changes the membership by joint consensus: makes exactly these members the voters, in one
+    /// change, for instance to replace all machines at once, after their successors were added.
+    /// Removes the other voters; other learners stay. Waits until the new voters have caught up.
+    /// Works on any node and is safe to repeat, as [`add_member`](Self::add_member) is.
     ///
     /// # Errors
     /// See [`OrderError`]. The members are then as before, unless the error
     /// [may have an effect](OrderError::may_have_effect).
+    #[doc(alias("change_membership", "joint consensus"))]
     pub async fn set_voters(&self, voters: &[NodeId], timeout: Duration) -> Result<(), OrderError> {
         self.change(Edit::SetVoters(voters.to_vec()), timeout).await
     }
@@ -446,21 +456,24 @@ impl<S: StateMachine> RaftHandle<S> {
         self.shared.orders.snapshot(deadline_in(timeout)).await
     }
 
-    /// Deletes the log up to the older of this node's two snapshots from its disk, and returns when
-    /// that is done. Without it, these entries stay until the log has grown. To erase a secret,
-    /// remove it from the state machine, take two [snapshots](Self::snapshot) at different indexes,
-    /// and then call this. Files that a start has set aside as `.broken` stay: delete them yourself.
+    /// Purges the log: deletes it up to the older of this node's two snapshots from its disk, and
+    /// returns when that is done. Without it, these entries stay until the log has grown. To erase
+    /// a secret, remove it from the state machine, take two [snapshots](Self::snapshot) at
+    /// different indexes, and then call this. Files that a start has quarantined as `.broken` stay:
+    /// delete them yourself.
     ///
     /// # Errors
     /// [`OrderError::NoSnapshot`] if there is only one, and [`OrderError::Timeout`] if the disk had
     /// no room in time to write the later entries again. After any error, the log may still have
     /// the entries.
+    #[doc(alias("purge_log", "compact"))]
     pub async fn forget(&self, timeout: Duration) -> Result<(), OrderError> {
         self.shared.orders.forget(deadline_in(timeout)).await
     }
 
-    /// The address and the [note](NodeConfig::note) of every node that this one knows: all members,
-    /// and perhaps some former ones.
+    /// The address book: the address and the [metadata](NodeConfig::note) of every node that this
+    /// one knows: all members, and perhaps some former ones.
+    #[doc(alias = "address_book")]
     #[must_use]
     pub fn addresses(&self) -> BTreeMap<NodeId, (String, String)> {
         let all = self.shared.identity.book.all().into_iter();
@@ -482,9 +495,9 @@ impl<S: StateMachine> RaftHandle<S> {
         self.shared.stopped.cancelled().await;
     }
 
-    /// [Stops](Self::shutdown) the node and gives the state machine back, which otherwise lives, and
-    /// keeps its files open, as long as any handle does. Waits for all [`ReadGuard`]s. Later reads
-    /// fail with [`ReadError::ShuttingDown`].
+    /// [Stops](Self::shutdown) the node and gives the state machine back, which otherwise lives,
+    /// and keeps its files open, as long as any handle does. Waits for all [`ReadGuard`]s. Later
+    /// reads fail with [`ReadError::ShuttingDown`].
     ///
     /// `None` if another call takes it, if it has failed or panicked within a batch, or if it hangs
     /// and the node has stopped without it. Start another node with it only if

@@ -1,4 +1,5 @@
-//! Several Raft groups on one node, which share its port, its connections and its disk.
+//! Multi-Raft: several Raft groups on one node, multiplexed over its port, its connections and its
+//! disk.
 
 use std::collections::BTreeMap;
 use std::net::{SocketAddr, TcpListener};
@@ -24,7 +25,7 @@ use crate::saved_state::SavedState;
 /// How long a restarted group waits until its last run has released its files.
 const LAST_LIFE_MAX: Duration = Duration::from_secs(5);
 
-/// A node that can run many Raft groups, each with its own state machine, log and leader.
+/// A multi-Raft node: it runs many Raft groups, each with its own state machine, log and leader.
 ///
 /// All groups share one port, one set of connections to the other nodes, and one disk: concurrent
 /// writes of several groups need only one sync. So a cluster can spread its load over many leaders
@@ -62,6 +63,7 @@ const LAST_LIFE_MAX: Duration = Duration::from_secs(5);
 /// Groups can be started and stopped while others run: [`start_group`](Host::start_group),
 /// [`stop_group`](Host::stop_group). Dropping the host stops nothing: each group runs until it is
 /// [shut down](RaftHandle::shutdown), and the connections stay open until the runtime ends.
+#[doc(alias("MultiRaft", "multiplex"))]
 pub struct Host {
     config: NodeConfig,
     network: Arc<Network>,
@@ -75,7 +77,7 @@ impl Host {
     /// Opens the data directory and binds the port. No node is admitted before a group runs.
     /// Must be called inside a tokio runtime with time and I/O enabled.
     ///
-    /// The settings in `config` for logs and elections apply to each group, and the first members
+    /// The settings in `config` for logs and elections apply to each group, and the initial members
     /// of each group are [`NodeConfig::peers`]. If [`start`](crate::start) has kept a log in the
     /// directory, that log becomes the log of group 0; this cannot be undone.
     ///
@@ -86,7 +88,8 @@ impl Host {
         Self::launch(config, NodeIo::default(), SharedDisk::open).await
     }
 
-    /// [`start`](Self::start) on a port that is bound already, instead of on [`NodeConfig::listen`].
+    /// [`start`](Self::start) on a port that is bound already, instead of on
+    /// [`NodeConfig::listen`].
     ///
     /// # Errors
     /// The same as for [`start`](Self::start).
@@ -205,8 +208,8 @@ impl Host {
         self.network.local_addr
     }
 
-    /// Stops all groups, as [`RaftHandle::shutdown`] does, then closes the connections, and releases the port and
-    /// the data directory.
+    /// Stops all groups, as [`RaftHandle::shutdown`] does, then closes the connections, and
+    /// releases the port and the data directory.
     pub async fn shutdown(self) {
         self.draining.cancel();
         let lives: Vec<StopTokens> = self.groups().values().cloned().collect();

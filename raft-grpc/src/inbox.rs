@@ -25,9 +25,9 @@ pub(crate) mod pending;
 const COMPLETIONS_MAX: usize = 1024;
 
 /// Frames of messages from peers, each at most 4 MiB. While this queue is full the streams are not
-/// read, and HTTP/2 flow control stops the senders. One turn takes all frames: the log writes that
-/// they cause at once, at most six times their bytes (many tiny entries), must stay below the limit
-/// of one write (`raft_wal::WalConfig::write_bytes_max`).
+/// read, and HTTP/2 flow control passes the backpressure to the senders. One turn takes all frames:
+/// the log writes that they cause at once, at most six times their bytes (many tiny entries), must
+/// stay below the limit of one write (`raft_wal::WalConfig::write_bytes_max`).
 const FRAMES_MAX: usize = 8;
 
 /// Peers whose processes have ended. Excess notices are dropped: they are only hints.
@@ -113,8 +113,9 @@ pub(crate) struct Inbox {
     _news: NewsSender,
 }
 
-/// The lengths of a node's queues. All of them are bounded: excess requests are refused, and excess
-/// messages stay unread on the network.
+/// The lengths of a node's queues. All of them are bounded, for backpressure: excess requests are
+/// refused, and excess messages stay unread on the network.
+#[doc(alias = "backpressure")]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
 #[non_exhaustive]
@@ -130,12 +131,13 @@ pub struct QueueDepths {
     pub reads_waiting: usize,
     /// Frames of messages from other nodes, at most 8.
     pub frames: usize,
-    /// Completions from the log's thread, at most 1024.
+    /// Write completions from the thread of the write-ahead log, at most 1024.
+    #[doc(alias = "completions")]
     pub receipts: usize,
 }
 
-/// Which bulk input the driver takes in this turn. It always takes completions, applied indexes and
-/// timers.
+/// Backpressure: which bulk input the driver takes in this turn. It always takes completions,
+/// applied indexes and timers.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Gate {
     pub(crate) frames: bool,

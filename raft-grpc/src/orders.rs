@@ -1,7 +1,6 @@
-//! Operator requests: membership changes, leadership transfers and snapshots. Requests wait in a
-//! short queue for the driver, which passes them to the node and returns the results. Membership
-//! changes and transfers go through the leader's queue; `requests/orders.rs` forwards them from other
-//! nodes.
+//! Admin requests: membership changes, leadership transfers and snapshots. Requests wait in a short
+//! queue for the driver, which passes them to the node and returns the results. Membership changes
+//! and transfers go through the leader's queue; `requests/admin.rs` forwards them from other nodes.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -35,7 +34,7 @@ const RETRY_TIME_MIN: Duration = Duration::from_millis(100);
 /// How long a leadership transfer waits for a voter that can take over.
 const TRANSFER_PATIENCE: Duration = Duration::from_secs(1);
 
-/// How long to wait before the log is written again that could not be.
+/// The pause before a purge of the log that failed is retried.
 const FORGET_PAUSE: Duration = Duration::from_secs(10);
 
 /// How many entries a learner may lack when it becomes a voter.
@@ -275,7 +274,7 @@ impl Drop for PendingTransfer {
     }
 }
 
-/// The sender for operator requests.
+/// The sender for admin requests.
 #[derive(Clone, Debug)]
 pub(crate) struct Orders {
     queue: mpsc::Sender<Order>,

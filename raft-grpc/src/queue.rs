@@ -1,5 +1,5 @@
-//! Bounded queues that limit both the number of items and their bytes. Sending never waits: a full
-//! queue returns the item.
+//! Bounded queues for backpressure, which limit both the number of items and their bytes. Sending
+//! never waits: a full queue returns the item.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

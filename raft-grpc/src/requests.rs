@@ -28,8 +28,7 @@ mod orders;
 
 pub(crate) use orders::to_leader;
 
-/// The pauses between attempts to find a leader during an election. Each pause is twice as long as
-/// the last.
+/// The bounds of the exponential backoff between attempts to find a leader during an election.
 pub(crate) const PAUSE_MIN: Duration = Duration::from_millis(10);
 const PAUSE_MAX: Duration = Duration::from_millis(100);
 
@@ -267,7 +266,7 @@ impl Requests {
         }
     }
 
-    /// Pauses during an election, but ends the pause as soon as the leader changes.
+    /// Backoff: pauses during an election, but ends the pause as soon as the leader changes.
     pub(crate) async fn pause(
         &self,
         pause: &mut Duration,

@@ -49,19 +49,21 @@ pub enum RescueError {
     Replay(#[from] Fatal),
 }
 
-/// Makes a backup of all that a stopped node has: its snapshot and its whole log, committed or not,
-/// because without a majority no node can tell. Blocks the thread.
+/// Disaster recovery after the loss of the quorum: makes a backup of all that a stopped node has:
+/// its snapshot and its whole log, committed or not, because without a majority no node can tell.
+/// Blocks the thread.
 ///
-/// `directory` is [`Inspector::open`] of the node's data directory, which stays unchanged. `machine`
-/// is the state machine as [`start`](crate::start) would get it. **If it keeps its state on disk,
-/// give it a copy of its files**, or never start the node again: it applies entries that may never
-/// have been committed.
+/// `directory` is [`Inspector::open`] of the node's data directory, which stays unchanged.
+/// `machine` is the state machine as [`start`](crate::start) would get it. **If it keeps its state
+/// on disk, give it a copy of its files**, or never start the node again: it applies entries that
+/// may never have been committed.
 ///
 /// Of several nodes, the backup with the greatest [`position`](Backup::position) is the most
 /// complete (§5.4.1).
 ///
 /// # Errors
 /// If a node would not start with this directory and this state machine.
+#[doc(alias("disaster_recovery", "quorum loss"))]
 pub fn rescue_backup<S: StateMachine>(
     directory: Inspector,
     machine: S,

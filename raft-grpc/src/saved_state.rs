@@ -2,8 +2,9 @@
 //! check that their files and the log belong together.
 //!
 //! The log needs a snapshot before it can drop entries. If the state machine can
-//! [sync](StateMachine::sync) its state, the file of the snapshot has only a marker, and nobody copies
-//! the state. Other nodes cannot use it: for them, the node takes another snapshot of the same state.
+//! [sync](StateMachine::sync) its state, the file of the snapshot has only a marker, and nobody
+//! copies the state. Other nodes cannot use it: for them, the node takes another snapshot of the
+//! same state.
 
 use std::io;
 use std::sync::LazyLock;
@@ -89,8 +90,8 @@ impl SavedState {
         read.map_err(StartError::of_machine)
     }
 
-    /// Opens the log of `node`, so that it can continue this state. `host` is the id of its directory
-    /// if that has several logs. Blocks.
+    /// Opens the log of `node`, so that it can continue this state. `host` is the id of its
+    /// directory if that has several logs. Blocks.
     pub(crate) fn open_log(
         self,
         node: NodeId,
@@ -124,8 +125,8 @@ impl SavedState {
         open()
     }
 
-    /// Files get an id only when their log has it durably, so the log decides, whether or not the node
-    /// knows yet that the id is committed.
+    /// Files get an id only when their log has it durably, so the log decides, whether or not the
+    /// node knows yet that the id is committed.
     fn check_cluster(
         &self,
         node: NodeId,
@@ -140,8 +141,8 @@ impl SavedState {
         check_cluster(self.cluster, own)
     }
 
-    /// The base of a log that continues this state, if the log of an only voter has lost entries that
-    /// the state reflects. Any other node gets them from the leader.
+    /// The base of a log that continues this state, if the log of an only voter has lost entries
+    /// that the state reflects. Any other node gets them from the leader.
     fn beyond_log(&self, node: NodeId, log: &Restored) -> Option<LogBase> {
         let (membership_index, membership) = log.configurations().pop()?;
         let at_base = (log.base.position, log.base.timestamp);

@@ -40,6 +40,7 @@ pub enum PeerSecurity {
     /// network that is private by other means.
     Plaintext,
     /// Mutual TLS 1.3.
+    #[doc(alias = "mTLS")]
     Tls(TlsFiles),
 }
 

@@ -40,7 +40,9 @@ pub struct NodeStatus {
     pub stall: Option<Stall>,
     /// This node's outgoing links to the other members, in order of their ids.
     pub peers: Vec<PeerLink>,
-    /// The random number that identifies this node's data directory.
+    /// Directory id: the random number that identifies this node's data directory. It is not the
+    /// disk epoch, [`Incarnation`](crate::Incarnation).
+    #[doc(alias = "directory_id")]
     #[cfg_attr(feature = "serde", serde(serialize_with = "raft_core::serialize_hex"))]
     pub incarnation: u128,
     /// The status of the log on disk.
@@ -60,8 +62,9 @@ pub enum Joining {
     Replacement,
 }
 
-/// The way in which a node makes no progress. It counts after two seconds, or four election timeouts
-/// if that is longer; after three times as long if no other node is known to do better.
+/// The cause of a stall: a node makes no progress. A stall is reported after two seconds, or four
+/// election timeouts if that is longer. If no other node is known to do better, it is reported
+/// after three times as long.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize), serde(rename_all = "snake_case"))]
 #[non_exhaustive]
@@ -102,12 +105,14 @@ fn serialize_id<S: serde::Serializer>(id: &Option<DirectoryId>, to: S) -> Result
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
 #[non_exhaustive]
 pub struct LogStatus {
-    /// Whether the disk has space, and that of the state machine if it has its own. While it has none, a leader refuses proposals and a follower
-    /// accepts no commands.
+    /// Free space: low if the log's disk is full, or the state machine's own disk. While it is low,
+    /// a leader refuses proposals and a follower accepts no commands.
+    #[doc(alias = "free_space")]
     pub space: Space,
-    /// The last entry that this node may have acknowledged and then lost from its disk. Until its
-    /// log reaches that entry again, the node is *limping*: it starts no elections, and does not
-    /// vote for a shorter log.
+    /// Degraded until this entry: the last one that this node may have acknowledged and then lost
+    /// from its disk. Until its log reaches that entry again, the node is degraded (*limping*): it
+    /// starts no elections, and does not vote for a shorter log.
+    #[doc(alias = "degraded")]
     pub limping_until: Option<LogPosition>,
     /// Bytes that were submitted to the log and are not durable yet.
     pub backlog_bytes: u64,
@@ -126,8 +131,8 @@ impl LogStatus {
 /// How often the status is published when only its numbers change.
 const PUBLISH_INTERVAL: Duration = Duration::from_millis(10);
 
-/// How long no leader sends to a node that its log excludes, until it counts as removed. Before, the
-/// removal may not be committed, or a joining node may not have the entry that adds it yet.
+/// How long no leader sends to a node that its log excludes, until it counts as removed. Before,
+/// the removal may not be committed, or a joining node may not have the entry that adds it yet.
 const REMOVED_AFTER: Duration = Duration::from_secs(2);
 
 /// How often the status is published while this node hears from no leader.
@@ -139,8 +144,8 @@ pub(crate) struct Leadership {
     pub(crate) leader: Option<NodeId>,
     /// Whether this node was removed from the cluster. Ignored while the leader still sends to it.
     pub(crate) is_left_out: bool,
-    /// Whether its log excludes this node, and no leader has sent entries for [`REMOVED_AFTER`]. Answers
-    /// to its requests do not count.
+    /// Whether its log excludes this node, and no leader has sent entries for [`REMOVED_AFTER`].
+    /// Answers to its requests do not count.
     pub(crate) is_gone: bool,
 }
 

@@ -1,5 +1,5 @@
-//! Log lines that trace a command: from the node that received it into the leader's log, to the
-//! disks, and to the state machines.
+//! Request tracing: log lines that follow a command from the node that received it into the
+//! leader's log, to the disks, and to the state machines.
 //!
 //! While the trace is off, it costs one check of a static for each *batch*, and one for each
 //! received command; so it has level trace and its own target, [`TARGET`]. Each command has a span

@@ -9,7 +9,8 @@ use std::time::{Duration, Instant};
 
 use crate::simulation::{Plan, Report, Watch};
 
-/// A campaign: runs of many seeds.
+/// Seed sweep: runs of many seeds. It has nothing to do with the campaign of a Raft candidate.
+#[doc(alias = "seed sweep")]
 #[derive(Clone, Debug)]
 pub struct Campaign {
     /// The first seed; the others follow it.
@@ -57,16 +58,18 @@ pub struct Progress<'a> {
 pub struct Failure {
     /// The seed.
     pub seed: u64,
-    /// The panic that ended the run.
+    /// The violation that ended the run.
     pub broken: Broken,
 }
 
-/// A panic.
+/// Violation: the panic that ended a run, such as that of a broken invariant.
+#[doc(alias = "Violation")]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Broken {
     /// The message of the panic.
     pub message: String,
-    /// The file and the line of the panic.
+    /// Source location of the panic: its file and line.
+    #[doc(alias = "location")]
     pub place: String,
 }
 
@@ -155,10 +158,11 @@ thread_local! {
     static HEARD: RefCell<Option<Broken>> = const { RefCell::new(None) };
 }
 
-/// Runs a function that may panic, without output on stderr.
+/// Catches a panic of `run`, without output on stderr.
 ///
 /// # Errors
 /// The message and place of the panic.
+#[doc(alias = "catch_unwind")]
 pub fn quietly<T>(run: impl FnOnce() -> T) -> Result<T, Broken> {
     static HOOK: Once = Once::new();
     HOOK.call_once(|| {

@@ -14,28 +14,28 @@
 //! | invariant | here | in the specification |
 //! |---|---|---|
 //! | Election Safety: one leader per term | `nodes.rs: check_leader` | `become_leader` |
-//! | Log Matching | `nodes.rs: check_log` | `append_entries`, `compare` |
+//! | Log Matching | `nodes.rs: check_log` | `append_entries`, `check_state_matches` |
 //! | Leader Completeness | `nodes.rs: check_leader` | `become_leader`, `advance_commit_index` |
-//! | State Machine Safety | `check_handed_out`, `nodes.rs: check_commit`, `../reference.rs` | `advance_commit_index` |
+//! | State Machine Safety | `check_apply_order`, `nodes.rs: check_commit`, `../reference.rs` | `advance_commit_index` |
 //! | a majority has each committed entry on disk; in a joint phase both | `nodes.rs: check_commit` | `advance_commit_index` |
 //! | a committed entry is never replaced | `nodes.rs: check_log`, `check_commit` | `append_entries`, `install_snapshot` |
-//! | commit ≤ last, applied ≤ handed out ≤ commit | `nodes.rs: check_indexes`, `check_handed_out` | `compare` |
+//! | commit ≤ last, applied ≤ handed out ≤ commit | `nodes.rs: check_indexes`, `check_apply_order` | `check_state_matches` |
 //! | durable before visible: terms, votes, acknowledgements | `check_durable_before_visible` | `send` |
 //! | a node's own vote and log count only once durable | `nodes.rs: check_log`, `check_commit` | `become_leader`, `advance_commit_index`, `explain_disk` |
-//! | match ≤ the entries that the peer has on disk and has acknowledged | `nodes.rs: check_match` | `compare` |
-//! | match < next ≤ last + 1 | `nodes.rs: check_match` | `compare` |
-//! | term, commit, applied never fall | `nodes.rs: check_indexes` | `explain` |
-//! | match never falls, per leadership and incarnation of the peer | `nodes.rs: check_match` | – |
-//! | one vote per term, over all lives of a node | `nodes.rs: check_indexes`, `check_vote` | `handle_request_vote_request`, `restart` |
-//! | only the directory that a configuration names counts for a member | `nodes.rs: check_commit` | `note`, `counted` |
+//! | match ≤ the entries that the peer has on disk and has acknowledged | `nodes.rs: check_match_indexes` | `check_state_matches` |
+//! | match < next ≤ last + 1 | `nodes.rs: check_match_indexes` | `check_state_matches` |
+//! | term, commit, applied never fall | `nodes.rs: check_indexes` | `explain_step` |
+//! | match never falls, per leadership and incarnation of the peer | `nodes.rs: check_match_indexes` | – |
+//! | one vote per term, over all boots of a node | `nodes.rs: check_indexes`, `check_vote` | `handle_request_vote_request`, `restart` |
+//! | only the directory that a configuration names counts for a member | `nodes.rs: check_commit` | `record_reply`, `counts_for_member` |
 //! | the cluster has one id, which never changes | – | `learn_cluster_id` |
-//! | voters of the committed configuration admit each other | `../simulation/doors.rs: call` | – |
-//! | a leader steps down only for a reason, and when it is removed; a committed joint phase ends | `nodes.rs: check_duties` | – |
+//! | voters of the committed configuration admit each other | `../simulation/connections.rs: connect` | – |
+//! | a leader steps down only for a reason, and when it is removed; a committed joint phase ends | `nodes.rs: check_step_down_rules` | – |
 //! | Leader Append-Only | `nodes.rs: check_leader` | `explain_appended` |
 //! | any two majorities of consecutive configurations overlap | `nodes.rs: check_leader` | `client_request` |
-//! | durable data is still there after a restart | `storage::shipping` (`found.rs`) | `restart` |
-//! | a snapshot covers only commits, and restores the same state | `check_restored`, `../reference.rs` | `install_snapshot`, `send` |
-//! | reads are not stale; the reported fates are true | `check_reads`, `check_fates` | `send` |
+//! | durable data is still there after a restart | `storage::shipping` (`recovery_check.rs`) | `restart` |
+//! | a snapshot covers only commits, and restores the same state | `check_restored_snapshot`, `../reference.rs` | `install_snapshot`, `send` |
+//! | reads are not stale; the reported outcomes are true | `check_reads`, `check_outcomes` | `send` |
 
 mod nodes;
 
@@ -84,7 +84,8 @@ pub struct Checker {
     pub snapshots_installed: u64,
     /// How many membership changes were reported as committed.
     pub changes_committed: u64,
-    /// How many proposals and membership changes were reported with an unknown fate.
+    /// Unknown outcomes: how many proposals and membership changes were reported with one.
+    #[doc(alias = "unknown_outcomes")]
     pub unknown_fates: u64,
     /// The specification, which must explain every step. `None` once something has happened that no
     /// protocol explains.
@@ -132,7 +133,8 @@ impl Checker {
         self.leaders.len()
     }
 
-    /// Turns the specification off, because a test has made up messages or disks.
+    /// Disables the specification, because a test has made up messages or disks.
+    #[doc(alias = "disable_spec")]
     pub fn forgo_spec(&mut self) {
         self.spec = None;
     }
@@ -172,13 +174,15 @@ impl Checker {
         }
     }
 
-    /// Records that a node is gone for good. Its disk still counts for the entries that it helped
-    /// to commit.
+    /// Records that a node was destroyed. Its disk still counts for the entries that it helped to
+    /// commit.
+    #[doc(alias = "on_destroyed")]
     pub fn on_death(&mut self, id: NodeId, disk: Durable) {
         self.on_death_of(id, None, disk);
     }
 
-    /// The same for a node whose data directory the members may name.
+    /// Like [`on_death`](Self::on_death), for a node whose directory id the configurations may
+    /// record.
     pub fn on_death_of(&mut self, id: NodeId, directory: Option<DirectoryId>, disk: Durable) {
         self.last_seen.remove(&id);
         if let Some(spec) = &mut self.spec {
@@ -204,15 +208,17 @@ impl Checker {
         meant.any(|(it, disk)| (named.is_none() || named == it) && keeps(disk))
     }
 
-    /// Records that a node took commands, or a membership change, at these indexes of a term: it
-    /// must report their fate.
+    /// Records that a node accepted commands, or a membership change, at these indexes of a term:
+    /// it must report their outcome.
+    #[doc(alias = "on_accepted")]
     pub fn on_taken(&mut self, id: NodeId, term: Term, indexes: RangeInclusive<LogIndex>) {
         let seen = self.last_seen.get_mut(&id).expect("a node that takes something runs");
         let indexes = (indexes.start().0..=indexes.end().0).map(LogIndex);
         seen.open.extend(indexes.map(|index| LogPosition::new(term, index)));
     }
 
-    /// The first position whose fate a running node has not reported yet.
+    /// Pending outcome: the first position whose outcome a running node has not reported yet.
+    #[doc(alias = "pending_outcome")]
     #[must_use]
     pub fn open_fate(&self, id: NodeId) -> Option<LogPosition> {
         self.last_seen.get(&id)?.open.first().copied()

@@ -59,10 +59,10 @@ pub struct Cluster<D = Disk, M = DigestMachine> {
 }
 
 impl<D: Storage, M: StateMachine> Cluster<D, M> {
-    /// Creates `size` voters that have never run. `config` returns the configuration for each life
-    /// of a node: its arguments are the id and the number of the life, from 1. `empty_disk` returns
+    /// Creates `size` voters that have never run. `config` returns the configuration for each boot
+    /// of a node: its arguments are the id and the number of the boot, from 1. `empty_disk` returns
     /// the disk of a new node that is configured with these members, and `new_machine` the state
-    /// machine of a new life.
+    /// machine of a new boot.
     pub fn new(
         size: u64,
         config: impl Fn(NodeId, u64) -> Config + 'static,
@@ -105,6 +105,7 @@ impl<D: Storage, M: StateMachine> Cluster<D, M> {
 
     /// Like [`Cluster::add_with_drift`], for a node that is configured with these members. If
     /// another node had its number before, it [joins](raft_core::Config::joined).
+    #[doc(alias = "add_with_members")]
     pub fn add_told(&mut self, id: NodeId, members: &Membership, drift_ppm: i64) {
         let past = self.past_lives.get(&id).copied();
         let others = members.without(id).ok().filter(|_| past.is_some());
@@ -128,8 +129,9 @@ impl<D: Storage, M: StateMachine> Cluster<D, M> {
         member.disk
     }
 
-    /// Adds to these members the directories of those that came back under an old number. A leader
-    /// learns them from its connections.
+    /// Records directory ids in these members, for the nodes that came back under an old number. A
+    /// leader learns them from its connections.
+    #[doc(alias = "with_directory_ids")]
     #[must_use]
     pub fn name(&self, members: &Membership) -> Membership {
         let joined = self.members.iter().filter(|(_, member)| member.joined);

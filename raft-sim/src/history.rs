@@ -57,7 +57,8 @@ pub enum Request {
     },
 }
 
-/// The consistency of a read: the state that it must reflect.
+/// Read consistency: the state that a read must reflect.
+#[doc(alias = "consistency")]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Freshness {
     /// Every write that was acknowledged to any client before the read began.
@@ -70,7 +71,8 @@ pub enum Freshness {
     Stale,
 }
 
-/// How an operation ended.
+/// Outcome of an operation, as its client saw it.
+#[doc(alias = "outcome")]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum End {
     /// The client got no answer: the operation may have happened, may still happen, or may never

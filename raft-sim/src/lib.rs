@@ -1,4 +1,4 @@
-//! A deterministic simulator for Raft: it runs a cluster of shipping `raft_core::Node`s in one
+//! A deterministic simulator for Raft: it runs a cluster of production `raft_core::Node`s in one
 //! thread, with your state machine and your clients. Its disks lose whatever was not synced, and a
 //! checker runs after every step.
 //!
@@ -6,10 +6,10 @@
 //! [`storage`] is the disk of a member, [`replica`] its state machine. [`cluster`] moves one node
 //! at a time, without randomness. [`checker`] holds the invariants, [`spec`] the specification of a
 //! node's steps, and [`reference`](mod@reference) the expected responses of a state machine.
-//! [`simulation`] adds virtual time, faults and clients, all drawn from one seed, over the shipping
-//! log. [`history`] records the answers to the clients and compares them with a replay of the log;
-//! [`linearizability`] judges them without one. [`campaign`] runs many seeds, [`shrink`] makes a
-//! failing run small.
+//! [`simulation`] adds virtual time, faults and clients, all drawn from one seed, over the
+//! production write-ahead log. [`history`] records the answers to the clients and compares them
+//! with a replay of the log; [`linearizability`] judges them without one. [`campaign`] runs many
+//! seeds, [`shrink`] makes a failing run small.
 //!
 //! Your crate needs no other dependency: [`bytes`] and [`fastrand`] are re-exported, and
 //! [`machine`] re-exports the necessary types of `raft_core`.

@@ -75,7 +75,8 @@ pub type OperationOf<M> = Operation<<M as Model>::Input, <M as Model>::Output>;
 pub enum Verdict {
     /// There is an order that explains every answer.
     Linearizable,
-    /// There is none.
+    /// Not linearizable: no order explains every answer.
+    #[doc(alias = "NotLinearizable")]
     Illegal(Explanation),
     /// The budget ran out before the result was certain. A test must count this as a failure.
     Unknown {
@@ -119,7 +120,7 @@ pub fn by_key<K: Ord, T>(
 /// One operation comes before another if it returned strictly before the other was called.
 ///
 /// # Panics
-/// If an operation returns before it is called: a mistake of whoever recorded it.
+/// If an operation returns before it is called: a mistake in the recording.
 pub fn check<M: Model>(model: &M, history: &[OperationOf<M>], budget: u64) -> Verdict {
     let mut search = Search::new(model, history);
     match search.run(budget) {

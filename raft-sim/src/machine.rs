@@ -25,7 +25,7 @@ pub type RestoreError = Box<dyn Error + Send + Sync>;
 /// A replicated state machine: it changes only by applying commands, in log order.
 ///
 /// **Deterministic by contract**: the same commands lead to the same state, the same responses and
-/// the same snapshots, on every node, in every life. So an implementation depends only on its own
+/// the same snapshots, on every node, in every boot. So an implementation depends only on its own
 /// state and its arguments: no clock (use the timestamp of the leader), no random numbers, no
 /// iteration over a map whose order is not stable. The simulator detects violations.
 pub trait StateMachine: 'static {
@@ -50,9 +50,10 @@ pub trait StateMachine: 'static {
     /// disks report damage.
     fn restore(&mut self, snapshot: &[u8]) -> Result<(), RestoreError>;
 
-    /// Loses what a crash takes, and returns the last entry that the machine still reflects: the next
-    /// life begins there. By default that is none, because the state is in memory and comes back
-    /// from a snapshot. Implement this for a machine that keeps its state on a disk of its own.
+    /// Loses what a crash takes, and returns the last entry that the machine still reflects: the
+    /// next boot begins there. By default that is none, because the state is in memory and comes
+    /// back from a snapshot. Implement this for a machine that keeps its state on a disk of its
+    /// own.
     fn crash(&mut self) -> LogPosition {
         LogPosition::ZERO
     }
@@ -122,7 +123,8 @@ pub enum Operation {
     Query(Bytes),
 }
 
-/// The messages between clients and state machines, for [`Workload::describe`].
+/// Message between a client and a state machine, for [`Workload::describe`].
+#[doc(alias = "message")]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Words<'a> {
     /// The command of a client.
@@ -162,7 +164,7 @@ pub trait Workload: 'static {
     /// decide; if the operation was answered, exactly one has.
     fn decides(&self, command: &Bytes, response: &Bytes) -> bool;
 
-    /// How stories and failures show these bytes. By default text stays as it is, and other bytes
+    /// How traces and failures show these bytes. By default text stays as it is, and other bytes
     /// are escaped.
     fn describe(&self, words: Words<'_>) -> String {
         format!("\"{}\"", words.bytes().escape_ascii())

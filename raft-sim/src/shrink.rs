@@ -15,15 +15,18 @@ pub use unstable::{Parting, Unstable};
 /// The result of shrinking a run. Its `Display` is the text to print.
 #[derive(Clone, Debug)]
 pub enum Shrinking {
-    /// The run does not fail, and the caller reported no failure.
+    /// The run passes, and the caller reported no failure.
+    #[doc(alias = "Passes")]
     Survives,
     /// The shrunk run.
     Small(Box<Shrunk>),
-    /// The run ends differently each time, so it cannot be shrunk.
+    /// Nondeterministic: the run ends differently each time, so it cannot be shrunk.
+    #[doc(alias = "Nondeterministic")]
     Unstable(Box<Unstable>),
 }
 
-/// A failing run that was made small.
+/// Minimized failing run.
+#[doc(alias = "minimized")]
 #[derive(Clone, Debug)]
 pub struct Shrunk {
     /// The plan that repeats it.
@@ -37,7 +40,8 @@ pub struct Shrunk {
     pub after: usize,
     /// How many runs the shrinking took.
     pub runs: usize,
-    /// The story of the run: a line for everything that happens.
+    /// Trace of the run: a line for everything that happens.
+    #[doc(alias("trace", "story"))]
     pub lines: Vec<String>,
 }
 
@@ -98,7 +102,7 @@ where
     Shrinking::Small(Box::new(Shrunk { plan: small, broken, before, after, runs, lines }))
 }
 
-/// Runs a plan and returns its failure, if any, and its story.
+/// Runs a plan and returns its failure, if any, and its trace.
 fn story<R>(run: &R, plan: &Plan) -> (Option<Broken>, Vec<String>)
 where
     R: Fn(&Plan, Watch) -> Report,
@@ -207,7 +211,8 @@ where
 }
 
 impl Shrunk {
-    /// `2 of 31 interventions are left, found in 90 runs`.
+    /// Summary, such as `2 of 31 interventions are left, found in 90 runs`.
+    #[doc(alias = "summary")]
     #[must_use]
     pub fn in_short(&self) -> String {
         let Self { after, before, runs, .. } = self;

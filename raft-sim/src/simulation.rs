@@ -124,7 +124,8 @@ pub struct Simulation<W: Workload> {
     report: Report,
 }
 
-/// The seeds of the interventions of a run, in order.
+/// Injected faults, and other actions that a run can do without: their seeds, in order.
+#[doc(alias = "injected faults")]
 pub type Interventions = Arc<Mutex<Vec<u64>>>;
 
 /// The parameters of a run. The same plan repeats the same run.
@@ -148,10 +149,12 @@ impl Plan {
     }
 }
 
-/// The listeners to a run.
+/// Observers of a run.
+#[doc(alias = "observer")]
 #[derive(Default)]
 pub struct Watch {
-    /// Receives a line for everything that happens.
+    /// Trace listener: receives a line for everything that happens.
+    #[doc(alias = "trace")]
     pub lines: Option<Listener>,
     /// Receives the seeds of all interventions.
     pub interventions: Option<Interventions>,
@@ -269,7 +272,7 @@ impl<W: Workload> Simulation<W> {
         self.may_intervene(self.seed)
     }
 
-    /// Like [`Self::intervenes`], for an intervention that is not an event of its own.
+    /// Whether the intervention with this seed is allowed; it need not be an event of its own.
     fn may_intervene(&mut self, seed: u64) -> bool {
         let may = self.only.as_ref().is_none_or(|only| only.contains(&seed));
         if may && let Some(interventions) = &self.interventions {

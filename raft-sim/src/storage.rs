@@ -1,12 +1,13 @@
 //! The storage of a member in the test cluster, which survives its crashes.
 //!
 //! There are two kinds of storage. [`memory::Disk`] is for golden scripts: each write completes
-//! when the script says so, in any order. [`shipping::Store`] is for the simulation: the shipping
+//! when the script says so, in any order. [`shipping::Store`] is for the simulation: the production
 //! `raft_wal::Log` over a simulated disk. For both, [`durable::Durable`] is the data that would
 //! survive a crash now.
 
 pub mod durable;
 pub mod memory;
+#[doc(alias("production", "WAL"))]
 pub mod shipping;
 
 use bytes::Bytes;
@@ -24,10 +25,12 @@ pub trait Storage {
     /// Entries that were queued and may or may not be durable yet.
     fn pending(&self) -> impl Iterator<Item = &Entry>;
 
-    /// Begins a life of the node.
+    /// Boots the node: opens the storage, and recovers its data.
+    #[doc(alias("open", "recover"))]
     fn start(&mut self) -> Result<Restored, OpenError>;
 
-    /// Ends it. Data that was not durable is lost, or the next start may find it.
+    /// Stops the node, as a crash does. Data that was not durable is lost, or the next start may
+    /// find it.
     fn stop(&mut self);
 
     /// Queues a write, to be made durable later.
@@ -40,7 +43,8 @@ pub trait Storage {
     /// the writes.
     fn rewrite(&mut self, entries: Vec<Entry>);
 
-    /// Makes a snapshot of the state machine durable.
+    /// Saves a snapshot of the state machine durably.
+    #[doc(alias = "save_snapshot")]
     fn keep(&mut self, base: LogBase, bytes: &Bytes) -> Result<Snapshot, WalError>;
 
     /// Reads a chunk of a snapshot for a peer.

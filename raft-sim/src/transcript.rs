@@ -42,7 +42,7 @@ pub fn shows(event: &Event) -> bool {
     !matches!(event, Event::Committed { .. } | Event::Voted { .. } | Event::AppendRefused { .. })
 }
 
-/// Whether a story shows this event. A story has no status at its end, so it also shows commits.
+/// Whether a trace shows this event. A trace has no status at its end, so it also shows commits.
 pub(crate) fn shows_in_story(event: &Event) -> bool {
     shows(event) || matches!(event, Event::Committed { .. })
 }

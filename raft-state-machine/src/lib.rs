@@ -15,8 +15,8 @@ pub const RESPONSE_BYTES_MAX: usize = 1 << 20;
 ///
 /// **Deterministic by contract**: the same entries lead to the same state and the same responses,
 /// on every node and after every restart. So an implementation depends only on its own state and
-/// the entry: no clock (use [`AppliedEntry::timestamp`]), no random numbers, no iteration over a map
-/// whose order is not stable.
+/// the entry: no clock (use [`AppliedEntry::timestamp`]), no random numbers, no iteration over a
+/// map whose order is not stable.
 ///
 /// To keep the log short, a node takes a [snapshot](StateMachine::snapshot) from time to time,
 /// keeps it on disk and deletes the log entries before it. It [restores](StateMachine::restore) a
@@ -34,8 +34,8 @@ pub trait StateMachine: Send + Sync + Sized + 'static {
     /// the cluster.
     fn apply(&mut self, entry: &AppliedEntry) -> Bytes;
 
-    /// [`apply`](StateMachine::apply) for a state machine whose database can fail. The node calls only
-    /// this method, so if you implement it, `apply` can unwrap its result.
+    /// [`apply`](StateMachine::apply) for a state machine whose database can fail. The node calls
+    /// only this method, so if you implement it, `apply` can unwrap its result.
     ///
     /// # Errors
     /// If this node's database fails, never for an invalid command. No command of the batch is
@@ -44,8 +44,8 @@ pub trait StateMachine: Send + Sync + Sized + 'static {
         Ok(self.apply(entry))
     }
 
-    /// Whether this version of the program knows this kind of command, valid or not. Later versions
-    /// must know every command that this version knows.
+    /// Version check for rolling upgrades: whether this version of the program knows this kind of
+    /// command, valid or not. Later versions must know every command that this version knows.
     ///
     /// During a rolling upgrade a new node may propose a command that an old node does not know. A
     /// node never applies an unknown command, because its state would diverge from that of the
@@ -55,17 +55,19 @@ pub trait StateMachine: Send + Sync + Sized + 'static {
     ///
     /// By default all commands are known. Implement this if your commands begin with a version or a
     /// kind.
+    #[doc(alias = "supports_command")]
     fn knows(command: &[u8]) -> bool {
         let _ = command;
         true
     }
 
-    /// Whether applying this command takes only microseconds, and neither that nor
-    /// [`end_batch`](StateMachine::end_batch) ever blocks. By default no command is quick.
+    /// Whether this command may be applied inline: applying it takes only microseconds, and neither
+    /// that nor [`end_batch`](StateMachine::end_batch) ever blocks. By default no command is quick.
     ///
     /// A node may apply up to a few hundred quick commands on the async runtime, because waking
     /// the thread of the state machine would take longer than they do. A slow command there delays
     /// heartbeats.
+    #[doc(alias = "apply_inline")]
     fn is_quick(command: &[u8]) -> bool {
         let _ = command;
         false
@@ -89,41 +91,46 @@ pub trait StateMachine: Send + Sync + Sized + 'static {
     /// # Errors
     /// If the state cannot be saved. The node then stops (`Fatal::State`), unless the error is
     /// [`NoRoom`]; no entry is lost.
+    #[doc(alias = "commit_batch")]
     fn end_batch(&mut self, applied: LogPosition) -> io::Result<()> {
         let _ = applied;
         Ok(())
     }
 
-    /// Makes the state durable in place of a copy in a [snapshot](StateMachine::snapshot), if the
-    /// state machine keeps its state on a disk of its own. The node then deletes the log up to here
-    /// without copying the state, and writes a copy only when another node needs one.
+    /// Checkpoint: makes the state durable in place of a copy in a
+    /// [snapshot](StateMachine::snapshot), if the state machine keeps its state on a disk of its
+    /// own. The node then deletes the log up to here without copying the state, and writes a copy
+    /// only when another node needs one.
     ///
     /// Return a function that makes everything durable that was applied up to now, and returns what
     /// [`saved`](StateMachine::saved) returns after a crash. It runs on its own thread, while the
     /// node applies further commands. If it fails other than with [`NoRoom`], the node stops.
     ///
-    /// Once a node has deleted a part of the log in this way, it needs the files of the state machine
-    /// to start, and no version without this function can use its directory.
+    /// Once a node has deleted a part of the log in this way, it needs the files of the state
+    /// machine to start, and no version without this function can use its directory.
+    #[doc(alias = "checkpoint")]
     fn sync(&self) -> Option<SyncState> {
         None
     }
 
-    /// The last entry that the state reflects when the node starts: that of the last
-    /// [batch](StateMachine::end_batch) on the disk, or zero if the state is only in memory.
+    /// The persisted applied position: the last entry that the state reflects when the node starts.
+    /// It is that of the last [batch](StateMachine::end_batch) on the disk, or zero if the state is
+    /// only in memory.
     ///
     /// A start restores a snapshot only if it is newer, and applies only later entries, so it takes
     /// as long as the state machine needs to open its files. Delete them together with the data
     /// directory of the node: they belong to its log.
     ///
-    /// No batch ends after a [restore](StateMachine::restore) until the next entry comes. Until then
-    /// this must be the position that the snapshot itself has stored, or zero, which makes the next
-    /// start restore it again; never the position from before the restore.
+    /// No batch ends after a [restore](StateMachine::restore) until the next entry comes. Until
+    /// then this must be the position that the snapshot itself has stored, or zero, which makes the
+    /// next start restore it again; never the position from before the restore.
+    #[doc(alias("last_applied", "applied_index"))]
     fn saved(&self) -> LogPosition {
         LogPosition::ZERO
     }
 
-    /// [`saved`](StateMachine::saved) for a state machine whose database can fail. The node calls only
-    /// this method.
+    /// [`saved`](StateMachine::saved) for a state machine whose database can fail. The node calls
+    /// only this method.
     ///
     /// # Errors
     /// If the files cannot be read. The node then does not start (`StartError::State`).
@@ -140,14 +147,15 @@ pub trait StateMachine: Send + Sync + Sized + 'static {
     /// backup starts a cluster with another one. By default nothing is stored.
     ///
     /// # Errors
-    /// If the id cannot be saved. The node then stops (`Fatal::State`), unless the error is [`NoRoom`].
+    /// If the id cannot be saved. The node then stops (`Fatal::State`), unless the error is
+    /// [`NoRoom`].
     fn save_cluster(&mut self, cluster: DirectoryId) -> io::Result<()> {
         let _ = cluster;
         Ok(())
     }
 
-    /// The id that [`save_cluster`](StateMachine::save_cluster) has stored, if any. A node refuses to
-    /// start with the files of another cluster (`StartError::State`).
+    /// The id that [`save_cluster`](StateMachine::save_cluster) has stored, if any. A node refuses
+    /// to start with the files of another cluster (`StartError::State`).
     ///
     /// # Errors
     /// If the files cannot be read. The node then does not start, or stops.
@@ -166,13 +174,14 @@ pub trait StateMachine: Send + Sync + Sized + 'static {
     fn restore(&self, snapshot: &mut dyn io::Read) -> Result<Self, RestoreError>;
 }
 
-/// The error of a state machine whose disk is full, and which **has undone** what failed: the whole
-/// current batch, or the restore. Return it with `NoRoom::default().into()`.
+/// Out of disk space: the error of a state machine whose disk is full, and which **has undone**
+/// what failed: the whole current batch, or the restore. Return it with `NoRoom::default().into()`.
 ///
 /// The node goes on: it serves reads of the state as it is, refuses proposals
-/// (`NotApplied::DiskFull`), offers its leadership to another node, and tries again until there is
-/// room. A plain [`io::ErrorKind::StorageFull`] stops the node, because it does not say that the
-/// state is still intact.
+/// (`NotApplied::DiskFull`), offers its leadership to another node, and retries with backoff until
+/// there is free space. A plain [`io::ErrorKind::StorageFull`] stops the node, because it does not
+/// say that the state is still intact.
+#[doc(alias("DiskFull", "NoSpace", "ENOSPC"))]
 #[derive(Clone, Copy, Debug, Default)]
 #[non_exhaustive]
 pub struct NoRoom;
@@ -191,10 +200,12 @@ impl From<NoRoom> for io::Error {
     }
 }
 
-/// The function of [`StateMachine::sync`].
+/// Checkpoint function: what [`StateMachine::sync`] returns.
+#[doc(alias = "Checkpoint")]
 pub type SyncState = Box<dyn FnOnce() -> io::Result<LogPosition> + Send>;
 
-/// A captured state, and the function that writes it.
+/// A point-in-time view of the state for a snapshot, as the function that writes it.
+#[doc(alias = "SnapshotSource")]
 pub struct Capture(Box<Writing>);
 
 type Writing = dyn FnOnce(&mut dyn io::Write) -> io::Result<()> + Send;

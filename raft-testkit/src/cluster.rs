@@ -27,7 +27,7 @@ pub use random_run::Client;
 /// How long a test waits for what a healthy cluster does within seconds.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// How long one try of a request takes at most, if it is tried again.
+/// The timeout of one attempt of a request that is retried.
 const TRY_TIME: Duration = Duration::from_secs(2);
 
 const PORT: u16 = 7081;
@@ -122,7 +122,8 @@ impl<S: StateMachine> SimCluster<S> {
         self.node(id).failure()
     }
 
-    /// Cuts the power of a node.
+    /// Power loss: cuts the power of a node.
+    #[doc(alias = "power_loss")]
     pub fn crash(&self, id: NodeId) {
         tracing::info!("{id} loses its power");
         self.machine(id).power_off();
@@ -135,19 +136,21 @@ impl<S: StateMachine> SimCluster<S> {
         node.boot(&self.factory, &self.journal, !node.machine.is_on());
     }
 
-    /// Cuts the link between two nodes, in both directions.
+    /// Network partition: cuts the link between two nodes, in both directions.
+    #[doc(alias = "partition")]
     pub fn cut(&self, a: NodeId, b: NodeId) {
         tracing::info!("the link between {a} and {b} is cut");
         self.world.cut(&self.machine(a), &self.machine(b));
     }
 
-    /// Cuts the links between a node and all other members.
+    /// Network partition: cuts the links between a node and all other members.
+    #[doc(alias = "partition")]
     pub fn isolate(&self, id: NodeId) {
         self.members().into_iter().filter(|&other| other != id).for_each(|it| self.cut(id, it));
     }
 
-    /// Mends all links, ends pauses, stalls and slow syncs, and starts the members that are down,
-    /// except those with a [failure](Self::failure).
+    /// Ends all faults: restores all links, ends pauses, stalls and slow syncs, and starts the
+    /// members that are down, except those with a [failure](Self::failure).
     pub fn heal(&self) {
         tracing::info!("all faults end");
         self.world.heal();
@@ -224,7 +227,7 @@ impl<S: StateMachine> SimCluster<S> {
         self.call(id, propose).await.unwrap_or(Err(Unknown::ShuttingDown.into()))
     }
 
-    /// Answers a question about the state of a node.
+    /// Runs a query on the state of a node.
     ///
     /// # Errors
     /// Those of [`RaftHandle::query`]; `ShuttingDown` also if the node is down or crashes.

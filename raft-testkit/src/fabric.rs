@@ -17,16 +17,19 @@ use xxhash_rust::xxh3::Xxh3Default;
 /// turmoil-net needs all addresses before it runs, and each costs time in every step.
 const ADDRESSES_MAX: u8 = 24;
 
-/// The shortest and the longest wait for a retransmission.
+/// The bounds of the exponential backoff of retransmissions.
 const BACKOFF: (Duration, Duration) = (Duration::from_millis(200), Duration::from_millis(1600));
 
 /// One direction of the path between two machines. The default is a healthy one.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Link {
-    /// Nothing gets through, and no error comes back.
+    /// Network partition: nothing gets through, and no error comes back.
+    #[doc(alias = "is_partitioned")]
     pub is_cut: bool,
-    /// Each packet takes from half of this time to all of it, beside the usual millisecond.
+    /// Latency with jitter: each packet takes from half of this time to all of it, beside the usual
+    /// millisecond.
+    #[doc(alias("latency", "jitter"))]
     pub delay: Duration,
     /// The bandwidth, which all connections share.
     pub bytes_per_second: Option<u32>,
@@ -35,7 +38,8 @@ pub struct Link {
 }
 
 impl Link {
-    /// A link that is cut.
+    /// A partitioned link: it is [cut](Self::is_cut).
+    #[doc(alias = "PARTITIONED")]
     pub const CUT: Self = Self { is_cut: true, ..Self::delayed(Duration::ZERO) };
 
     /// A link with this [delay](Self::delay).
@@ -81,7 +85,8 @@ pub(crate) struct Fabric {
     /// When the first packet of each flow arrives.
     arrivals: BinaryHeap<Reverse<(Duration, FlowId)>>,
     outgoing: Vec<Packet>,
-    /// Of the times, ends and sizes of all packets. Their bytes have hyper's `Date`, which is real.
+    /// The digest of the times, endpoints and sizes of all packets. It omits their bytes, because
+    /// those contain hyper's `Date` header, which is from the real clock.
     pub(crate) digest: Xxh3Default,
 }
 

@@ -88,7 +88,8 @@ impl Machine {
         self.0.hardware.borrow_mut().sockets.ip = ip;
     }
 
-    /// Runs a task in the machine's process. Turns the machine on and starts a process if necessary.
+    /// Runs a task in the machine's process. Turns the machine on and starts a process if
+    /// necessary.
     ///
     /// # Panics
     /// If another machine with the same address is turned on.
@@ -138,8 +139,8 @@ impl Machine {
         *control = Control { sync_time_max: control.sync_time_max, ..Control::default() };
     }
 
-    /// Cuts the power: a random part of what is not synced is lost, and nothing answers at its
-    /// address.
+    /// Power loss: a random part of what is not synced is lost, and nothing answers at its address.
+    #[doc(alias("power_loss", "crash"))]
     pub fn power_off(&self) {
         self.disk().crash();
         self.kill();
@@ -148,7 +149,9 @@ impl Machine {
         }
     }
 
-    /// Cuts the power after the process has made so many more changes to the disk.
+    /// Power loss at a crash point: cuts the power after the process has made so many more changes
+    /// to the disk.
+    #[doc(alias = "crash_point")]
     pub fn power_off_after(&self, changes: u32) {
         self.control(|control| control.changes_left = Some(changes));
     }
@@ -184,7 +187,8 @@ impl Machine {
         }
     }
 
-    /// Sets how far the wall clock is ahead of the true time, or behind.
+    /// Clock skew: sets how far the wall clock is ahead of the true time, or behind.
+    #[doc(alias = "clock_skew")]
     pub fn set_clock_offset_ms(&self, offset: i64) {
         self.0.hardware.borrow().clock_offset_ms.set(offset);
     }
@@ -216,8 +220,9 @@ impl Machine {
         self.control(|control| control.is_deleted = self.0.process.borrow().is_some());
     }
 
-    /// Lets each sync take a random time up to this one; `None` for a healthy disk. Syncs that are
-    /// under way end now.
+    /// Fsync latency: lets each sync take a random time up to this one; `None` for a healthy disk.
+    /// Syncs in flight end now.
+    #[doc(alias = "fsync_latency")]
     pub fn set_sync_time(&self, max: Option<Duration>) {
         self.control(|control| control.sync_time_max = max.unwrap_or(SYNC_TIME_MAX));
     }
@@ -272,8 +277,8 @@ impl fmt::Debug for Machine {
     }
 }
 
-/// The result of a task on a machine: `None` if it has panicked, or its process was killed. Dropping
-/// this does not stop the task.
+/// The result of a task on a machine: `None` if it has panicked, or its process was killed.
+/// Dropping this does not stop the task.
 #[derive(Debug)]
 pub struct Task<T>(oneshot::Receiver<T>);
 

@@ -52,7 +52,8 @@ impl System {
         self.started.1 + self.started.0.elapsed() + self.suspended.get()
     }
 
-    /// A task blocks the runtime, so the threads must do without time what it waits for.
+    /// A task blocks the runtime, so virtual time cannot pass: runs the threads without delays
+    /// until the task can continue.
     fn block_runtime(&self, timeout: Option<Duration>, ready: &mut dyn FnMut() -> bool) {
         const ROUNDS_MAX: usize = 1000;
         if ready() {

@@ -29,7 +29,9 @@ const TIME_MAX: Duration = Duration::from_secs(3600);
 /// How much of the trace a failed test prints.
 const LINES_SHOWN: usize = 200;
 
-/// Machines and the network between them. Clones are the same world.
+/// A deterministic simulation: machines and the network between them, on virtual time. Clones are
+/// the same world.
+#[doc(alias("Simulation", "Simulator"))]
 #[derive(Clone)]
 pub struct World(Rc<State>);
 
@@ -226,7 +228,8 @@ impl World {
         self.0.shared.fabric.borrow_mut().links.insert((from.ip(), to.ip()), link);
     }
 
-    /// Cuts the path between two machines, in both directions.
+    /// Network partition: cuts the path between two machines, in both directions.
+    #[doc(alias = "partition")]
     pub fn cut(&self, a: &Machine, b: &Machine) {
         self.set_link(a, b, Link::CUT);
         self.set_link(b, a, Link::CUT);

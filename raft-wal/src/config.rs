@@ -1,4 +1,4 @@
-//! The configuration of a log: its directory, its owner and its sizes.
+//! The configuration of a write-ahead log: its directory, its owner and its sizes.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -17,8 +17,8 @@ pub(crate) const SEGMENT_FILE_BYTES_MAX: u64 = 2 * SEGMENT_BYTES_MAX;
 /// The longest cluster name, in bytes.
 pub const CLUSTER_BYTES_MAX: usize = 64;
 
-/// The directory, owner and sizes of a log. [`WalConfig::new`] sets the sizes to sound defaults;
-/// assign the fields that should differ (`config.segment_bytes = 1 << 20`).
+/// The directory, owner and sizes of a write-ahead log. [`WalConfig::new`] sets the sizes to safe
+/// defaults; assign the fields that should differ (`config.segment_bytes = 1 << 20`).
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct WalConfig {
@@ -32,36 +32,42 @@ pub struct WalConfig {
     /// The Raft group of the log, 0 by default. Needed only to repair a log that has lost all of its
     /// records; otherwise these decide.
     pub group: GroupId,
-    /// The initial members of a new cluster, the same on every node. Used only while the log has
-    /// no vote and no entry; later the members in the log count.
+    /// Bootstrap membership: the initial members of a new cluster, the same on every node. Used
+    /// only while the log has no vote and no entry; later the members in the log count.
+    #[doc(alias = "bootstrap")]
     pub membership: Membership,
     /// The length of a segment, a multiple of 4096 between [`SEGMENT_BYTES_MIN`] and
     /// [`SEGMENT_BYTES_MAX`]; 16 MiB by default. A single write that needs more gets a longer
     /// segment. The value may change between starts. The directory holds one segment more than the
     /// log needs.
     pub segment_bytes: u64,
-    /// The most bytes of writes that share one sync, except for a single larger write; 1 MiB by
-    /// default. It limits how long the first write waits for the others.
+    /// Group commit limit in bytes: the most that shares one sync, except for a single larger
+    /// write; 1 MiB by default. It limits how long the first write waits for the others.
+    #[doc(alias = "group commit")]
     pub batch_bytes: u64,
-    /// The most records that share one sync, except for a single longer write; 4096 by default.
+    /// Group commit limit in records: the most that share one sync, except for a single longer
+    /// write; 4096 by default.
+    #[doc(alias = "group commit")]
     pub batch_records: usize,
     /// The largest single write in bytes, at most [`SEGMENT_BYTES_MAX`]; 256 MiB by default. A
     /// larger write fails the log, so choose the limits of [`raft_core::Config`] below it.
     pub write_bytes_max: u64,
-    /// How long the log must be idle before it writes a mark: an empty batch that shows that
-    /// everything before it was durable, and repeats the vote. 10 ms by default; a mark costs a
-    /// sync.
+    /// Sync marker delay: how long the log must be idle before it writes a
+    /// [marker](crate::Log::mark), an empty batch that proves everything before it durable and
+    /// repeats the vote. 10 ms by default; a marker costs a sync.
+    #[doc(alias = "sync marker")]
     pub mark_after: Duration,
-    /// The pause between checks of sealed segments and snapshots for damage; a minute by default.
-    /// Zero disables the checks.
+    /// The pause between scrubs, which check sealed segments and snapshots for corruption; a minute
+    /// by default. Zero disables them.
     pub scrub_interval: Duration,
     /// Lets a node that is the only voter start with a damaged log, with the entries before the
     /// damage. Otherwise it refuses to start, because no other node has the lost entries.
     pub accept_data_loss: bool,
-    /// The incarnation of a *new* directory, for [`Restored::incarnation`](raft_core::Restored); 0
-    /// by default. If a node may return under its number with a new directory, this must be higher
-    /// than in any earlier directory of the node, or the other nodes ignore it. The current
-    /// time in seconds is high enough.
+    /// Disk epoch of a *new* directory, for [`Restored::incarnation`](raft_core::Restored); 0 by
+    /// default. If a node may return under its id with a new directory, this must be higher than in
+    /// any earlier directory of the node, or the other nodes ignore it. The current time in seconds
+    /// is high enough.
+    #[doc(alias = "disk epoch")]
     pub first_incarnation: Incarnation,
 }
 

@@ -9,9 +9,10 @@ use rustix::io::Errno;
 use crate::error::{DiskError, WalError};
 use crate::format::SECTOR_BYTES;
 
-/// Makes a disk that a log shares with other users remember a failed [`Disk::sync_directory`], so
-/// that all later ones fail too. The failure may have lost names of the log, and is reported to only
-/// one caller.
+/// Poisons a disk on a failed [`Disk::sync_directory`], so that all later ones fail too. Use it for
+/// a disk that a log shares with other users: the failure may have lost file names of the log, and
+/// the system reports it to only one caller.
+#[doc(alias("poison", "fsyncgate"))]
 #[must_use]
 pub fn with_sticky_errors(disk: Arc<dyn Disk>) -> Arc<dyn Disk> {
     Arc::new(Guarded::new(disk))
@@ -236,7 +237,7 @@ fn read_all(file: &dyn DiskFile, into: &mut [u8], offset: u64) -> io::Result<usi
     Ok(done)
 }
 
-/// Whether the medium itself failed at this place.
+/// Whether this is a media error (`EIO`), as from a bad sector.
 fn is_unreadable(error: &io::Error) -> bool {
     error.raw_os_error() == Some(Errno::IO.raw_os_error())
 }

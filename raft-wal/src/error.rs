@@ -21,7 +21,8 @@ impl DiskError {
         is_full(&self.source)
     }
 
-    /// The same error, but not one of a full disk, after which the log goes on.
+    /// Makes a full-disk error fatal, for steps after which the log cannot wait for space and go
+    /// on.
     pub(crate) fn not_only_full(self) -> Self {
         if self.is_full() { Self { source: io::Error::other(self.source), ..self } } else { self }
     }
@@ -57,9 +58,9 @@ pub enum WalError {
         /// The error of the operating system.
         source: io::Error,
     },
-    /// Takes the place of [`Disk`](Self::Disk), wherever that can occur, if the process or the
-    /// system has no file descriptor left. The disk is sound, but the log does
-    /// not retry.
+    /// Out of file descriptors, in the process or the system. It can occur wherever
+    /// [`Disk`](Self::Disk) can. The disk is intact, but the log does not retry.
+    #[doc(alias("EMFILE", "ENFILE"))]
     #[error("cannot {doing} {file}: {source}; {RAISE_LIMIT}")]
     #[non_exhaustive]
     TooManyOpenFiles {
@@ -70,8 +71,9 @@ pub enum WalError {
         /// The error of the operating system.
         source: io::Error,
     },
-    /// There is no room for the next segment, for a snapshot, or, on a copy-on-write file system,
-    /// for a batch. Nothing is lost: the log continues when there is room again.
+    /// Disk full: no space for the next segment, for a snapshot, or, on a copy-on-write file
+    /// system, for a batch. Nothing is lost: the log continues when there is free space again.
+    #[doc(alias("ENOSPC", "disk full"))]
     #[error("the log's disk is full: make room, then it goes on by itself: cannot {doing} {file}")]
     NoSpace {
         /// The operation that failed.
@@ -89,8 +91,9 @@ pub enum WalError {
         /// missing instead.
         file: String,
     },
-    /// A write does not continue the log. This is a bug in the caller, not a fault of the disk. The
-    /// log wrote nothing of it.
+    /// Invalid write: it does not continue the log. This is a bug in the caller, not a fault of the
+    /// disk. The log wrote nothing of it.
+    #[doc(alias("rejected", "invalid write"))]
     #[error("a write was refused, this is a bug in its producer: {reason}")]
     Refused {
         /// The rule that it breaks.
@@ -134,7 +137,8 @@ pub enum OpenError {
         /// The group.
         group: GroupId,
     },
-    /// The directory belongs to another node, or to a node of another cluster.
+    /// Owner mismatch: the directory belongs to another node, or to a node of another cluster.
+    #[doc(alias = "owner mismatch")]
     #[error(
         "the log directory {} belongs to {found_node} of the cluster {found_cluster:?}, not to \
          {node} of {cluster:?}: correct the configuration, or choose another directory",
@@ -152,8 +156,8 @@ pub enum OpenError {
         /// The node in the configuration.
         node: NodeId,
     },
-    /// Something that was durable is damaged or missing. The node refuses to start, because without
-    /// it the node could break promises that it made to others.
+    /// Corruption: data that was durable is damaged or missing. The node refuses to start, because
+    /// without it the node could vote twice or lose entries that it acknowledged.
     #[error("the log is corrupt: {file} at offset {offset}: {what}; {advice}")]
     Corrupt {
         /// The file in the directory.
@@ -268,8 +272,9 @@ impl WalError {
         error.into()
     }
 
-    /// Replaces a failure of the disk by its cause, if `check` misses a file of the log. The error
-    /// of the system cannot tell: it is the same for a temporary file, whose loss does no harm.
+    /// Replaces a disk error by its cause, if `check` finds that a file of the log is missing. The
+    /// system's error cannot show that: it is the same for a temporary file, whose loss does no
+    /// harm.
     pub(crate) fn or_missing(self, check: impl FnOnce() -> Result<(), Self>) -> Self {
         match self {
             Self::Disk { .. } => check().err().unwrap_or(self),

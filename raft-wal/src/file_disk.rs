@@ -55,7 +55,7 @@ fn inode(metadata: &Metadata) -> Inode {
     (metadata.dev(), metadata.ino())
 }
 
-/// Opens a directory like [`FileDisk::open`], or in a simulation the disk that stands for it.
+/// Opens a directory like [`FileDisk::open`], or the simulated disk for it in a simulation.
 pub(crate) fn open_directory(dir: &Path) -> Result<Arc<dyn Disk>, OpenError> {
     raft_env::disk(dir).map_or_else(|| Ok(Arc::new(FileDisk::open(dir)?) as _), Ok)
 }
@@ -96,9 +96,8 @@ impl FileDisk {
     }
 }
 
-/// Asks for files that are written in place. On a copy-on-write file system the space that a log
-/// has reserved is useless when the disk is full. New files inherit the flag from their directory.
-/// Most file systems do not support it, and refuse.
+/// Disables copy-on-write, with which preallocated space is useless when the disk is full. New
+/// files inherit the flag from their directory. Most file systems do not support it, and refuse.
 #[cfg(target_os = "linux")]
 fn write_in_place(directory: &File) {
     use rustix::fs::{IFlags, ioctl_getflags, ioctl_setflags};

@@ -28,7 +28,7 @@ pub(crate) const SECTOR_BYTES: usize = 512;
 /// The header of a segment fills a multiple of this.
 pub(crate) const BLOCK_BYTES: usize = 4096;
 
-/// The size of the smallest batch, such as a seal or a mark.
+/// The size of the smallest batch, such as a seal or a sync marker.
 pub(crate) const SMALL_BATCH_BYTES: u64 = SECTOR_BYTES as u64;
 
 /// The seed of a checksum. The same bytes have a different checksum at another offset, in another

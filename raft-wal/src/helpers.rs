@@ -1,5 +1,5 @@
-//! The helper threads of the writer: one prepares segments, the other checks old data for damage.
-//! They pass on their findings to the writer.
+//! The background threads of the writer: one preallocates segments, the other scrubs old data. They
+//! pass their results to the writer.
 
 use std::io;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
@@ -12,9 +12,9 @@ use crate::error::WalError;
 use crate::scrub::{ScrubJob, Scrubbed};
 use crate::spare::{Spare, SpareJob};
 
-/// A finding of a helper for the writer.
+/// A result of a background thread, for the writer.
 pub(crate) enum Finding {
-    /// The next segment, or the reason why there is none.
+    /// The preallocated segment, or the reason why there is none.
     Spare(Result<Spare, WalError>),
     /// A file that was checked.
     Scrubbed(Scrubbed),
@@ -30,7 +30,7 @@ pub(crate) struct Helpers {
 }
 
 impl Helpers {
-    /// Starts the threads, which call `found` with each finding.
+    /// Starts the threads, which call `found` with each result.
     pub(crate) fn start(found: impl Fn(Finding) + Clone + Send + 'static) -> io::Result<Self> {
         let (spares, orders) = sync_channel::<SpareJob>(1);
         let found_spare = found.clone();
@@ -54,7 +54,7 @@ impl Helpers {
         Ok(Self { spares: Some(spares), scrubs: Some(scrubs), stop: Some(stop), threads })
     }
 
-    /// Starts the preparation of a segment.
+    /// Starts to preallocate a segment.
     pub(crate) fn prepare(&self, job: SpareJob) {
         if let Some(spares) = &self.spares {
             // The log has only one such job at a time, so the channel has room.
@@ -62,7 +62,7 @@ impl Helpers {
         }
     }
 
-    /// Starts a check of a file; false if the previous one is still running.
+    /// Starts to scrub a file; false if the previous scrub is still running.
     pub(crate) fn scrub(&self, job: ScrubJob) -> bool {
         self.scrubs.as_ref().is_some_and(|scrubs| scrubs.try_send(job).is_ok())
     }
@@ -79,7 +79,7 @@ impl Helpers {
     }
 }
 
-/// Waits as long as reading this many bytes should take; false if the scrub must stop.
+/// Throttles the scrub: sleeps as long as this many bytes should take; false if it must stop.
 fn go_on(stopped: &Receiver<()>, bytes: u64) -> bool {
     recv_timeout(stopped, pause_behind(bytes)) == Err(RecvTimeoutError::Timeout)
 }

@@ -34,8 +34,10 @@ pub struct Identity {
     pub cluster: String,
     /// The node.
     pub node: NodeId,
-    /// A random number drawn when the directory was created. A node that returns with another
-    /// number has lost its promises, and must not be treated as the old one.
+    /// Directory id: a random number drawn when the directory was created. A node that returns with
+    /// another one has lost its vote and its log, and must not be treated as the old one. This is
+    /// not the disk epoch, [`raft_core::Incarnation`].
+    #[doc(alias = "directory id")]
     pub incarnation: u128,
 }
 

@@ -1,5 +1,5 @@
-//! Inspecting a directory without changing it: its files, its damage, and what
-//! [`Log::open`](crate::Log::open) would do with it.
+//! Offline inspection of a log directory, like a read-only `fsck`: its files, its damage, and a dry
+//! run of what [`Log::open`](crate::Log::open) would do with it.
 //!
 //! An inspection never writes, renames, removes or creates a file: its disk refuses to. The code of
 //! a real start decides what a start would do, so the two cannot disagree.
@@ -67,7 +67,8 @@ pub struct Recovered {
     pub snapshots: SnapshotStore,
 }
 
-/// Inspects one directory.
+/// A read-only checker of one log directory.
+#[doc(alias("fsck", "dry run"))]
 pub struct Inspector {
     dir: PathBuf,
     disk: ReadOnly,
@@ -103,7 +104,9 @@ impl Inspector {
         self
     }
 
-    /// Calls `watcher` after each read with the number of bytes, on the thread that reads.
+    /// Sets a progress callback: calls `watcher` after each read with the number of bytes, on the
+    /// thread that reads.
+    #[doc(alias = "progress")]
     #[must_use]
     pub fn watched_by(mut self, watcher: impl Fn(u64) + Send + Sync + 'static) -> Self {
         self.disk.watch(Arc::new(watcher));
@@ -173,8 +176,7 @@ impl Inspector {
         Ok(snapshots)
     }
 
-    /// The random number of the directory that the files should have: from the identity, otherwise
-    /// from a segment.
+    /// The directory id that the files should have: from the identity, otherwise from a segment.
     fn directory(&self, names: &[String]) -> u128 {
         let stored = Stored::load(&self.disk).ok();
         let told = stored.map(|(stored, _)| stored.identity.incarnation).or_else(|| {
@@ -184,11 +186,12 @@ impl Inspector {
         told.unwrap_or_default()
     }
 
-    /// Reads everything as a start would, and needs as much memory.
+    /// Dry run of recovery: reads everything as a start would, and needs as much memory.
     ///
     /// # Errors
     /// [`OpenError::Io`] if the directory cannot be listed. The result reports all other problems,
     /// even a file that cannot be read.
+    #[doc(alias("dry run", "verify"))]
     pub fn inspect(&self) -> Result<Inspection, OpenError> {
         let names = self.names()?;
         let (stored, intact) = match find_owner(&self.disk, &names) {
@@ -343,8 +346,8 @@ impl Inspector {
     }
 }
 
-/// Members that no cluster has. They replace those in the configuration of a start, which is
-/// unknown here. A start uses them only if nothing remains of a log that would have the members.
+/// A placeholder that no cluster has, for the configured membership, which is unknown here.
+/// Recovery uses it only if no segment with a membership remains.
 fn unknown_members() -> Membership {
     let nobody = Membership::new(NodeId::new(u64::MAX));
     nobody.unwrap_or_else(|_| unreachable!("one member makes a membership"))

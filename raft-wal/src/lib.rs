@@ -1,5 +1,5 @@
-//! A durable log for Raft: the vote and the entries of a node in one stream of checksummed
-//! segments.
+//! A write-ahead log (WAL) for Raft: the vote and the entries of a node in one stream of
+//! checksummed segments.
 //!
 //! Durable state is half of Raft's safety argument: a node that forgets its vote can elect two
 //! leaders, and one that forgets an acknowledged entry can lose it for the whole cluster. This
@@ -10,8 +10,9 @@
 //!
 //! A node of [`raft_core`] hands out a [`Write`](raft_core::Write): a vote, a truncation, entries.
 //! [`Wal::submit`] queues it without waiting. The writer thread appends the queued writes as one
-//! batch, syncs once, and calls back with a [`Completion`] for each write: its
-//! [`Receipt`](raft_core::Receipt) is the proof of durability that the node waits for.
+//! batch, syncs once (group commit), and calls back with a [`Completion`] for each write: its
+//! [`Receipt`](raft_core::Receipt) is the proof of durability that the node waits for. The queue
+//! has no limit: use [`Wal::backlog_bytes`] for backpressure.
 //!
 //! # Guarantees
 //!
@@ -20,29 +21,30 @@
 //! - A failed write or sync ends the log ([`Completion::Failed`]). The log does not retry, because
 //!   after a failed sync the system forgets the data that it could not write and reports success
 //!   next time. The one exception is a full disk, if the system reports it at once: that write
-//!   waits for room.
+//!   waits for free space.
 //! - Recovery distinguishes a *torn* end, which a power cut leaves and which was never
 //!   acknowledged, from *corruption*, which it never drops or skips silently. A node whose vote is
-//!   intact restarts with its undamaged entries and a mark of what it lost
-//!   ([`Restored::lost`](raft_core::Restored)), which keeps it from helping a node that lacks those
-//!   entries. Any other node is refused ([`OpenError::Corrupt`]).
+//!   intact quarantines the damaged files and restarts *degraded*, with its undamaged entries and a
+//!   record of what it lost ([`Restored::lost`](raft_core::Restored)), which keeps it from voting
+//!   for a node that lacks those entries. Any other node is refused ([`OpenError::Corrupt`]).
 //! - A directory belongs to one node of one cluster, and to one process at a time.
 //!
 //! # The crate
 //!
 //! | file or item | content |
 //! |---|---|
-//! | `FORMAT.md` | every byte on disk, and how recovery judges them |
+//! | `FORMAT.md` | every byte on disk, and how recovery classifies them |
 //! | `format/` | records, batches, headers: pure functions between values and bytes |
 //! | `format/walk.rs` | the decision between torn and corrupt |
-//! | `log.rs` | [`Log`]: append, sync, roll, drop, repair; synchronous, over a [`Disk`] |
-//! | `recovery.rs`, `recovery/plan.rs`, `scan.rs` | opening a directory: finding damage, and what to do about it |
+//! | `log.rs` | [`Log`]: append, sync, roll, compact, repair; synchronous, over a [`Disk`] |
+//! | `spare.rs` | [`SpareJob`]: preallocates the next segment |
+//! | `recovery.rs`, `recovery/plan.rs`, `scan.rs` | crash recovery: corruption, quarantine |
 //! | `snapshots.rs` | [`SnapshotStore`]: snapshots taken here, and those received in pieces |
-//! | `scrub.rs` | checking old data for damage |
-//! | `wal.rs`, `helpers.rs` | [`Wal`]: the log on a thread, with group commit, and its helper threads |
+//! | `scrub.rs` | scrubbing: checking old data for corruption |
+//! | `wal.rs`, `background.rs` | [`Wal`]: writer thread, group commit, background threads |
 //! | [`inspect`] | examining a directory without changing it |
 //! | `shared_disk.rs`, `shared_disk/` | [`SharedDisk`]: one disk, and one sync, for several logs |
-//! | `file_disk.rs`, [`sim`] | the real disk, and a simulated one that loses what a real one may lose |
+//! | `file_disk.rs`, [`sim`] | the real disk, and a simulated one with fault injection |
 //!
 //! Deliberately absent: timers that delay a write, retries, memory maps, a choice of durability
 //! levels, reading entries back at run time (the node holds its log in memory), and any knowledge

@@ -1,5 +1,6 @@
-//! The log itself, synchronous and without threads: append, sync and roll. `drop.rs` removes
-//! segments, `repair.rs` repairs them, and `segment.rs` has the file that the log writes to.
+//! The write-ahead log itself, synchronous and without threads: append, sync and roll.
+//! `compaction.rs` removes segments, `repair.rs` repairs them, and `segment.rs` has the file that
+//! the log writes to.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -27,12 +28,13 @@ use continued::{Continued, Sealed};
 pub use repair::Repair;
 use segment::{Segment, begin_named, reserve_bytes, segment_file_bytes, write_again};
 
-/// A log on a [`Disk`], used by one thread. [`Wal`](crate::Wal) runs it on a thread of its own; a
-/// simulation calls it directly.
+/// The synchronous write-ahead log on a [`Disk`], used by one thread. [`Wal`](crate::Wal) runs it
+/// on a thread of its own; a simulation calls it directly.
 ///
 /// Invariants: `durable <= end`, both at sector boundaries of the current segment; after `end`
 /// there are only zeros and room for a seal; every earlier segment is sealed and durable, and the
 /// header of each segment matches the end of the previous one.
+#[doc(alias = "write-ahead log")]
 pub struct Log {
     disk: Arc<dyn Disk>,
     segment_bytes: u64,
@@ -52,12 +54,13 @@ pub struct Log {
     /// snapshot replaced the log.
     needed_from: u64,
     spare: Option<Spare>,
-    /// A spare was requested, and has neither arrived nor failed.
+    /// A preallocation was requested, and has neither finished nor failed.
     spare_ordered: bool,
-    /// The last spare could not be made. The log requests the next one at once, however empty the
-    /// segment is, because that shows when there is room again.
+    /// The last preallocation failed. The log requests the next one at once, however empty the
+    /// segment is, because that shows when there is free space again.
     spare_missed: bool,
-    /// The number of spares so far; the first segment after a start is made from number 0.
+    /// The number of preallocated files so far; the first segment after a start is made from number
+    /// 0.
     spares: u64,
     /// The position of the next scrub.
     scrub_turn: usize,
@@ -129,16 +132,19 @@ impl Log {
             log.sync_segment()?;
             let needed_from = log.needed_from;
             let count = log.sealed.iter().take_while(|it| it.header.id < needed_from).count();
-            // The appended records are durable all the same, and the next sync removes the rest.
+            // Ignore a full disk: the batch is durable, and the next sync deletes the remaining
+            // segments.
             unless_full(log.drop_segments(count))
         })
     }
 
-    /// Syncs, then appends and syncs an empty batch that shows what was durable. With it, recovery
-    /// can distinguish damage to the last batch from a torn write. It also repeats the vote.
+    /// Writes a sync marker: syncs, then appends and syncs an empty batch that proves everything
+    /// before it durable. With it, recovery can distinguish corruption of the last batch from a
+    /// torn write. It also repeats the vote.
     ///
     /// # Errors
     /// If the disk fails, or failed earlier.
+    #[doc(alias = "sync marker")]
     pub fn mark(&mut self) -> Result<(), WalError> {
         self.unless_poisoned(|log| {
             log.sync_segment()?;
@@ -147,20 +153,21 @@ impl Log {
             }
             let encoder = Encoder::new(&mut log.buffer, log.segment.frame());
             let chain = encoder.finish(log.state.outcome());
-            // On a full disk the log does without a mark.
+            // On a full disk the log does without a sync marker.
             unless_full(log.segment.put(&log.buffer, chain).map_err(WalError::of_new_file))?;
             log.segment.marked = log.segment.end > log.segment.durable;
             log.sync_segment()
         })
     }
 
-    /// Whether the log ends with a [mark](Log::mark).
+    /// Whether the log ends with a [sync marker](Log::mark).
+    #[doc(alias = "has_sync_marker")]
     #[must_use]
     pub fn is_marked(&self) -> bool {
         self.segment.marked
     }
 
-    /// [Marks](Log::mark) the end of the log and releases the disk.
+    /// Writes a [sync marker](Log::mark) and releases the disk.
     ///
     /// # Errors
     /// If the disk fails, or failed earlier.
@@ -174,10 +181,11 @@ impl Log {
         &self.snapshots
     }
 
-    /// Requests the preparation of the next segment, as soon as the current one is half full or the
-    /// last attempt failed. There is no other request until [`Log::offer_spare`] or
-    /// [`Log::spare_failed`] answers this one. Run the job on another thread. If the caller runs no
-    /// jobs, the log prepares segments itself, and each roll takes longer.
+    /// Preallocation request: a job to preallocate the next segment, as soon as the current one is
+    /// half full or the last attempt failed. There is no other request until [`Log::offer_spare`]
+    /// or [`Log::spare_failed`] answers this one. Run the job on another thread. If the caller runs
+    /// no jobs, the log preallocates segments itself, and each roll takes longer.
+    #[doc(alias = "preallocate")]
     pub fn spare_wanted(&mut self) -> Option<SpareJob> {
         let wanted = self.spare.is_none()
             && !self.spare_ordered
@@ -189,18 +197,21 @@ impl Log {
         })
     }
 
-    /// Takes a prepared segment for the next roll.
+    /// Preallocation succeeded: takes the segment for the next roll.
+    #[doc(alias = "preallocate")]
     pub fn offer_spare(&mut self, spare: Spare) {
         self.spare = Some(spare);
         (self.spare_ordered, self.spare_missed) = (false, false);
     }
 
-    /// Whether there was no room for the next segment at the last attempt.
+    /// Whether the last attempt to preallocate the next segment failed.
     pub(crate) fn lacks_spare(&self) -> bool {
         self.spare_missed
     }
 
-    /// Reports that a [`SpareJob`] failed. The log may request another one.
+    /// Preallocation failed: reports that a [`SpareJob`] returned an error. The log may request
+    /// another one.
+    #[doc(alias = "preallocation_failed")]
     pub fn spare_failed(&mut self) {
         (self.spare_ordered, self.spare_missed) = (false, true);
     }
@@ -247,9 +258,9 @@ impl Log {
         batch_bytes(records + entries.iter().map(entry_bytes).sum::<u64>())
     }
 
-    /// Whether a write waits for room on a full disk instead of using the reserve. Writes that a
-    /// group needs to govern itself do not wait: votes, and the entries with which a leader begins
-    /// its term and changes members.
+    /// Whether a write waits for space on a full disk instead of using the reserve. Writes that
+    /// elections and membership changes need do not wait: votes, a new leader's no-op entry, and
+    /// membership entries.
     pub(crate) fn is_bulk(write: &Write) -> bool {
         let is_command = |entry: &Entry| matches!(entry.payload, Payload::Command(_));
         write.snapshot().is_some() || write.entries().iter().any(is_command)
@@ -447,7 +458,8 @@ impl Log {
 enum Urgency {
     /// Commands and snapshots wait until there is room.
     Bulk,
-    /// Votes, marks and entries without commands: an election must not fail for lack of a sector.
+    /// Votes, sync markers and entries without commands: an election must not fail for lack of a
+    /// sector.
     Urgent,
 }
 

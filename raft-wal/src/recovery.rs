@@ -1,5 +1,5 @@
-//! Opening a directory: checks its owner, reads its segments and snapshots, and decides what to do
-//! if something is missing or damaged.
+//! Crash recovery: checks the owner of a directory, reads its segments and snapshots, and decides
+//! what to do if something is missing or damaged.
 
 use std::io;
 use std::sync::Arc;
@@ -24,7 +24,7 @@ mod together;
 
 use plan::Plan;
 
-/// A log that was just opened, and the state that it restored.
+/// A [`Log`] that was just opened, and the state that it restored.
 pub struct OpenedLog {
     /// The open log.
     pub log: Log,
@@ -37,12 +37,13 @@ pub struct OpenedLog {
 }
 
 impl Log {
-    /// Opens the log of `config`, and creates it if the disk is empty. Nothing else may use the
-    /// disk. `config.dir` only serves messages here.
+    /// Opens the log of `config` with crash recovery, or creates it if the disk is empty. Nothing
+    /// else may use the disk. `config.dir` appears only in messages here.
     ///
     /// # Errors
     /// See [`OpenError`]. Lost entries are an error only for the only voter, unless
     /// [`WalConfig::accept_data_loss`] is set.
+    #[doc(alias = "recover")]
     pub fn open(disk: Arc<dyn Disk>, config: &WalConfig) -> Result<OpenedLog, OpenError> {
         config.check()?;
         open(disk, config)
@@ -118,8 +119,8 @@ fn reset(disk: &dyn Disk, stored: Stored, names: &[String]) -> Result<Stored, Op
     Ok(stored)
 }
 
-/// Writes a snapshot again before the log relies on it more. Returns false if there is no room and
-/// the log can do without.
+/// Rewrites a snapshot that may not be durable, before files that it replaces go. Returns false if
+/// the disk is full and those files may stay.
 fn make_certain(
     snapshots: &SnapshotStore,
     snapshot: &Snapshot,
@@ -201,7 +202,8 @@ pub(crate) fn find_owner(
     Ok(None)
 }
 
-/// Removes obsolete files, and renames damaged ones to keep them in place of the `earlier` ones.
+/// Removes obsolete files, and quarantines damaged ones by renaming them. These replace the
+/// `earlier` quarantined files.
 fn clear_away<'a>(
     disk: &dyn Disk,
     earlier: impl Iterator<Item = &'a String>,
@@ -226,7 +228,7 @@ fn clear_away<'a>(
     sync_directory(disk)
 }
 
-/// Whether this is the name of a damaged file that an earlier start renamed.
+/// Whether this is the name of a file that an earlier start quarantined.
 pub(crate) fn is_put_aside(name: &str) -> bool {
     let known = name.starts_with("segment-") || name.starts_with("snapshot-");
     known && name.ends_with(BROKEN_SUFFIX)

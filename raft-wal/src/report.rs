@@ -2,7 +2,8 @@
 
 use raft_core::Restored;
 
-/// A damaged place in a file.
+/// Corruption in a file: where it is, and what is wrong.
+#[doc(alias = "Corruption")]
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{file} at offset {offset}: {what}")]
 pub struct Damage {
@@ -31,13 +32,14 @@ pub struct RecoveryReport {
     pub identity_repaired: bool,
     /// The number of segments with only one intact copy of their header. Nothing is lost by that.
     pub header_copies_damaged: u64,
-    /// The number of damaged snapshots. Recovery renamed them.
+    /// The number of damaged snapshots. Recovery quarantined them.
     pub snapshots_damaged: u64,
     /// The damage in the part of the log that is still needed, if any.
     pub damage: Option<Damage>,
-    /// Whether entries were lost that this node may have acknowledged. Then the node is limping: it
-    /// keeps its vote, but until a leader has sent the lost entries it neither campaigns nor helps
-    /// a node that has fewer entries than it had ([`Restored::lost`]).
+    /// Degraded: whether entries were lost that this node may have acknowledged. The node keeps its
+    /// vote. Until its log is as new as [`Restored::lost`], it does not campaign, and votes only
+    /// for candidates whose log is.
+    #[doc(alias = "degraded")]
     pub limping: bool,
     /// Whether the directory was new.
     pub created: bool,
@@ -47,7 +49,7 @@ pub struct RecoveryReport {
 }
 
 impl RecoveryReport {
-    /// How much damage recovery found and repaired. A torn write is none.
+    /// How much damage recovery found and repaired. A torn write does not count.
     pub(crate) fn damages(&self) -> u64 {
         let single = u64::from(self.identity_repaired) + u64::from(self.damage.is_some());
         single + self.header_copies_damaged + self.snapshots_damaged

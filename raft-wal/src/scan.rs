@@ -17,7 +17,7 @@ use crate::report::Damage;
 /// this range, so there is always a next number.
 const IDS: RangeInclusive<u64> = 1..=1 << 62;
 
-/// The suffix of damaged files that recovery has renamed.
+/// The suffix of quarantined files.
 pub(crate) const BROKEN_SUFFIX: &str = ".broken";
 
 /// A file with the name of a segment.
@@ -45,7 +45,7 @@ pub(crate) struct Scan {
     pub(crate) header: Option<SegmentHeader>,
     /// One of the two copies of the header is damaged.
     pub(crate) copy_damaged: bool,
-    /// The batches up to the end or the damage, without seals and marks.
+    /// The batches up to the end or the damage, without seals and sync markers.
     pub(crate) batches: Vec<ScannedBatch>,
     /// The end of its data, which the header of the successor must match.
     pub(crate) link: Link,
@@ -58,7 +58,7 @@ pub(crate) struct Scan {
     pub(crate) fault: Option<Damage>,
     /// The outcome of the segment's last batch, if it is known in spite of the damage.
     pub(crate) surviving: Option<Outcome>,
-    /// The members in the last change of them that is readable after the damage.
+    /// The last membership change that is readable after the damage.
     pub(crate) surviving_members: Option<Membership>,
 }
 
@@ -84,8 +84,8 @@ pub(crate) fn segment_files(names: &[String]) -> Result<Vec<SegmentFile>, OpenEr
     Ok(files)
 }
 
-/// The names of segments that a newer one replaces. The run that wrote it ended before they were
-/// removed durably.
+/// The names of segments that a newer one supersedes. The process that wrote it ended before their
+/// removal was durable.
 #[derive(Debug, Default)]
 pub(crate) struct Replaced {
     /// The newer segment has a copy of them.
@@ -284,7 +284,7 @@ impl Scan {
         self.fault = Some(Damage { file: self.file.name.clone(), offset, what });
     }
 
-    /// The lowest number of the segments that this one replaces.
+    /// Lowest segment id that this one supersedes.
     pub(crate) fn first_id(&self) -> u64 {
         self.header.as_ref().map_or(self.file.id, |header| header.first_id)
     }

@@ -1,5 +1,5 @@
-//! Checks old data for damage, so that the log finds it while other nodes or the memory of this one
-//! can still repair it.
+//! Scrubbing: checks old data for corruption, so that the log finds it while other nodes or the
+//! memory of this one can still repair it.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use crate::report::Damage;
 use crate::scan::{Scan, segment_files};
 use crate::snapshots::SnapshotStore;
 
-/// A job that checks one file. [Run](ScrubJob::run) it on any thread.
+/// A scrub: a job that checks one file for corruption. [Run](ScrubJob::run) it on any thread.
 pub struct ScrubJob {
     pub(crate) disk: Arc<dyn Disk>,
     pub(crate) directory: u128,
@@ -32,6 +32,7 @@ pub(crate) enum Target {
 }
 
 /// The result of a scrub. Pass it to [`Log::scrubbed`](crate::Log::scrubbed).
+#[doc(alias = "ScrubResult")]
 #[derive(Debug)]
 pub struct Scrubbed {
     pub(crate) target: Target,
@@ -54,8 +55,8 @@ impl Scrubbed {
 }
 
 impl ScrubJob {
-    /// Reads the file, and passes the size of each piece to `pace`. The caller can wait there, to
-    /// leave the disk to the log. If `pace` returns false, the job stops and returns `None`.
+    /// Reads the file, and passes the size of each piece to `pace`, which can sleep to throttle the
+    /// scrub. If `pace` returns false, the job stops and returns `None`.
     #[must_use]
     pub fn run(self, mut pace: impl FnMut(u64) -> bool) -> Option<Scrubbed> {
         let Self { disk, directory, snapshots, target } = self;

@@ -1,4 +1,4 @@
-//! One disk shared by several logs, which also share their syncs.
+//! One disk for several logs, with group commit across them.
 //!
 //! Each Raft group has its own log, and each log syncs its own file: one sync for each group,
 //! however small the writes. A [`SharedDisk`] gives every group a normal [`Disk`]. A log's writes
@@ -12,16 +12,17 @@
 //!
 //! # Which syncs go through the journal
 //!
-//! The journal serves syncs of bytes inside a file: the batches of a log, which go into prepared
-//! segments. Operations that make a file longer, such as preparing a segment or writing a snapshot,
-//! sync the file itself. So do large writes, because the journal would only write them twice.
+//! The journal serves syncs of bytes inside a file: the batches of a log, which go into
+//! preallocated segments. Operations that make a file longer, such as preallocating a segment or
+//! writing a snapshot, sync the file itself. So do large writes, because the journal would only
+//! write them twice.
 //!
 //! # Names
 //!
 //! The journal refers to files by name, so it contains only files whose names are durable. Before
-//! such a file is renamed, removed or replaced, it is *settled*: the file itself is synced, and a
-//! record in the journal cancels the earlier ones about it. This is rare, because logs prepare
-//! their files first and write to them for a long time.
+//! such a file is renamed, removed or replaced, it is *checkpointed* (settled): the file itself is
+//! synced, and a record in the journal cancels the earlier ones about it. This is rare, because
+//! logs preallocate their files and write to them for a long time.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -60,17 +61,18 @@ pub const JOURNAL_HALF_BYTES_MIN: u64 = 16 * BLOCK_BYTES as u64;
 /// The length of each half of the journal of a [`SharedDisk`] on real files: 16 MiB.
 pub const JOURNAL_HALF_BYTES: u64 = 16 << 20;
 
-/// One disk for the logs of several Raft groups, which share their syncs.
+/// Group commit across Raft groups: one disk for several logs, which share their syncs.
 ///
 /// Each group gets its own [`Disk`], on which a log opens as on any other. One sync of a shared
 /// journal makes everything durable that several logs sync at the same time; the next start copies
 /// the journal into their files. So ten groups that write little cost hardly more than one. The
 /// guarantee of [`DiskFile::sync`] is the same. A failure of the disk ends all logs.
+#[doc(alias("group commit", "multi-raft"))]
 pub struct SharedDisk {
     shared: Arc<Shared>,
     /// The groups whose disks were ever handed out, with their claims.
     groups: Mutex<BTreeMap<GroupId, Weak<Claim>>>,
-    /// The thread that settles files early.
+    /// The thread that checkpoints files early.
     settler: Option<JoinHandle<()>>,
 }
 
@@ -84,7 +86,7 @@ pub struct SharedDiskStats {
     pub requests: u64,
     /// Bytes written to the journal.
     pub bytes: u64,
-    /// Syncs of single files: prepared files, settled files, and large writes.
+    /// Syncs of single files: for preallocation, checkpoints and large writes.
     pub file_syncs: u64,
 }
 
@@ -97,12 +99,12 @@ pub(crate) struct Shared {
     journal: Mutex<Journal>,
     commit: Commit,
     files: Mutex<Files>,
-    /// Held while settling the files of the older half of the journal: one thread at a time.
+    /// Held while checkpointing the older half of the journal: one thread at a time.
     settling: Mutex<()>,
     /// Held while syncing the directory, one thread at a time: the system reports a failure to only
     /// one caller, and a sync that succeeds after a failure must not have begun before it.
     syncing_directory: Mutex<()>,
-    /// Wakes the thread that settles files early, if there is one. The thread ends when this is
+    /// Wakes the thread that checkpoints files early, if there is one. The thread ends when this is
     /// dropped.
     wake_settler: Mutex<Option<SyncSender<()>>>,
 }
@@ -162,11 +164,12 @@ impl SharedDisk {
     }
 
     /// Opens another disk, without a thread: a sync that needs the older half of the journal first
-    /// settles its files. Each half of the journal has this many bytes, at least
+    /// checkpoints it, by syncing its files. Each half of the journal has this many bytes, at least
     /// [`JOURNAL_HALF_BYTES_MIN`].
     ///
     /// # Errors
     /// The same as for [`open`](Self::open), except for the lock.
+    #[doc(alias = "open_on")]
     pub fn on(disk: Arc<dyn Disk>, half_bytes: u64) -> Result<Self, OpenError> {
         let half_bytes = round_up(half_bytes.max(JOURNAL_HALF_BYTES_MIN), BLOCK_BYTES);
         let journal = replay::open(disk.as_ref(), half_bytes)?;
@@ -200,8 +203,9 @@ impl SharedDisk {
         Ok(Arc::new(GroupDisk::new(&self.shared, group, claim)))
     }
 
-    /// The random number of this directory. A different number means a different directory, which
-    /// has no record of the promises made in this one.
+    /// Directory id: a random number. A different one means a different directory, which has none
+    /// of the votes and entries of this one.
+    #[doc(alias = "directory id")]
     #[must_use]
     pub fn directory(&self) -> u128 {
         lock(&self.shared.journal).directory()
@@ -264,7 +268,7 @@ impl Shared {
         journal.append(records)
     }
 
-    /// Syncs the files that have data only in the older half of the journal.
+    /// Checkpoints the older half of the journal: syncs the files that have data only there.
     fn settle_older(&self) -> io::Result<()> {
         let _one_at_a_time = lock(&self.settling);
         while let Some(file) = self.files().next_unsettled() {
@@ -273,7 +277,7 @@ impl Shared {
         self.commit.check()
     }
 
-    /// Makes sure that a replay writes nothing into a later file with this name.
+    /// Checkpoints a file, so that a replay writes nothing into a later file with this name.
     ///
     /// Nobody may sync the file meanwhile; the logs do not.
     fn settle(&self, name: &str) -> io::Result<()> {
@@ -290,7 +294,7 @@ impl Shared {
         sync().inspect_err(|error| self.commit.fail(error))
     }
 
-    /// Syncs a file that the journal does not mention, usually one being prepared. Some systems
+    /// Syncs a file that is not in the journal, usually one being preallocated. Some systems
     /// allocate space only now. If there is none, only the log that wrote the file gets the error.
     fn sync_new_file(&self, sync: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
         self.commit.count_file_sync();
@@ -325,8 +329,8 @@ impl Files {
         }
     }
 
-    /// Returns a file that has data only in the older half, and marks it as settled: the caller is
-    /// about to sync it. Later records count again.
+    /// Returns a file that has data only in the older half, and marks it as clean: the caller is
+    /// about to sync it. Later records make it dirty again.
     fn next_unsettled(&mut self) -> Option<Arc<SecondHandle>> {
         let newest = self.generation;
         let is_older = |it: &&mut Mentioned| it.unsettled_since.is_some_and(|it| it < newest);

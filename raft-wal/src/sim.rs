@@ -5,13 +5,13 @@
 //! (the cache of the system) separate from the content that a power cut leaves. It also keeps names
 //! separate from data.
 //!
-//! # Lives
+//! # Boots
 //!
-//! The code under test gets [`SimDisk::for_this_life`]; the test keeps the disk itself.
-//! [`SimDisk::crash`] is a power cut: it keeps a random subset of the unsynced sectors and name
-//! changes. [`SimDisk::restart`] ends a process: nothing is lost, but a later power cut may still
-//! lose what was never synced. Both end all faults, and make all handles opened before return
-//! errors.
+//! A boot (a *life*, in the names here) is one run of the process under test. That code gets
+//! [`SimDisk::for_this_life`]; the test keeps the disk itself. [`SimDisk::crash`] is a power cut:
+//! it keeps a random subset of the unsynced sectors and name changes. [`SimDisk::restart`] ends a
+//! process: nothing is lost, but a later power cut may still lose what was never synced. Both end
+//! all faults, and make all handles opened before return errors.
 //!
 //! ```
 //! use std::sync::Arc;
@@ -107,7 +107,7 @@ use state::{Fate, NameChange, State};
 #[derive(Clone)]
 pub struct SimDisk {
     state: Arc<Mutex<State>>,
-    /// The life in which this handle is valid; `None` for the handle of the test, which is always
+    /// The boot in which this handle is valid; `None` for the handle of the test, which is always
     /// valid.
     life: Option<u64>,
 }
@@ -121,8 +121,9 @@ impl SimDisk {
         Self { state: Arc::new(Mutex::new(state)), life: None }
     }
 
-    /// A handle for the process under test, which the next [`crash`](Self::crash) or
-    /// [`restart`](Self::restart) invalidates.
+    /// A handle for the current boot of the process under test. The next [`crash`](Self::crash) or
+    /// [`restart`](Self::restart) invalidates it.
+    #[doc(alias = "for_this_boot")]
     #[must_use]
     pub fn for_this_life(&self) -> Self {
         let life = self.state().life;
@@ -138,7 +139,8 @@ impl SimDisk {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Cuts the power: a random subset of the unsynced changes survives. Ends all faults.
+    /// Power loss: a random subset of the unsynced changes survives. Ends all faults.
+    #[doc(alias = "power loss")]
     pub fn crash(&self) {
         let mut state = self.state();
         let survives = state.draw_survivors();
@@ -184,29 +186,32 @@ impl SimDisk {
         state.full = false;
     }
 
-    /// Ends [`Fault::Full`], as if someone had freed space. A [capacity](Self::set_capacity) stays.
+    /// Frees space: ends [`Fault::Full`]. A [capacity](Self::set_capacity) stays.
+    #[doc(alias = "free_space")]
     pub fn make_room(&self) {
         self.state().full = false;
     }
 
-    /// Makes every write write only a part of its bytes, as a real disk may.
+    /// Short writes: makes every write write only a part of its bytes, as a real disk may.
+    #[doc(alias = "short write")]
     pub fn shorten_writes(&self) {
         self.state().short_writes = true;
     }
 
-    /// Makes every read return only a part of the bytes, as a real disk may.
+    /// Short reads: makes every read return only a part of the bytes, as a real disk may.
+    #[doc(alias = "short read")]
     pub fn shorten_reads(&self) {
         self.state().short_reads = true;
     }
 
-    /// Sets the capacity in bytes, for all lives; `None` means no limit. It may be less than the
+    /// Sets the capacity in bytes, for all boots; `None` means no limit. It may be less than the
     /// used space.
     ///
     /// A write that makes a file longer gets the remaining space, in whole sectors, and fails with
     /// [`StorageFull`](io::ErrorKind::StorageFull) if there is none. So does a creation when
-    /// nothing is left. Writes inside a file always find room, except on a [copy-on-write
+    /// nothing is left. Writes inside a file always fit, except on a [copy-on-write
     /// disk](Self::copy_on_write). A removed file frees its space when no handle of it is open, at
-    /// the latest in the next life.
+    /// the latest in the next boot.
     pub fn set_capacity(&self, bytes: Option<u64>) {
         self.state().capacity = bytes;
     }
@@ -224,12 +229,14 @@ impl SimDisk {
         self.state().used()
     }
 
-    /// Sets the cost of operations, for all lives.
+    /// Sets the cost of operations, for all boots.
     pub fn set_latency(&self, latency: Latency) {
         self.state().latency = latency;
     }
 
-    /// Returns the cost of the operations since the last call, including failed ones.
+    /// Simulated I/O time: returns that of the operations since the last call, including failed
+    /// ones.
+    #[doc(alias = "elapsed")]
     #[must_use]
     pub fn take_cost(&self) -> Duration {
         Duration::from_nanos(std::mem::take(&mut self.state().cost_ns))
@@ -352,7 +359,7 @@ impl SimDisk {
 }
 
 struct SimFile {
-    /// The disk in the life in which the file was opened.
+    /// The disk in the boot in which the file was opened.
     disk: SimDisk,
     file: u64,
 }

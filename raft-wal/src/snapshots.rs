@@ -97,7 +97,8 @@ impl SnapshotStore {
         raft_env::sync::lock(&self.shared.state)
     }
 
-    /// The snapshots that are held, the newest last.
+    /// The stored snapshots, complete and durable, the newest last.
+    #[doc(alias = "stored")]
     #[must_use]
     pub fn held(&self) -> Vec<Snapshot> {
         self.state().held.clone()
@@ -119,7 +120,8 @@ impl SnapshotStore {
         Ok(())
     }
 
-    /// The error for a caller of the store, which may notice before the log that its files are gone.
+    /// Replaces a disk error by a missing file, which a caller of the store may notice before the
+    /// log.
     fn explain(&self, error: WalError) -> WalError {
         error.or_missing(|| {
             check_in_place(self.disk(), IDENTITY_FILE)?;
@@ -256,7 +258,7 @@ impl SnapshotStore {
         }
     }
 
-    /// Makes a snapshot that has arrived durable as one that is held.
+    /// Commits a received snapshot: gives it its durable name.
     pub(crate) fn publish(&self, snapshot: &Snapshot) -> Result<(), WalError> {
         let mut state = self.state();
         if state.held.last() == Some(snapshot) {
@@ -398,8 +400,8 @@ impl SnapshotStore {
         Ok(writer.finish()? == *snapshot)
     }
 
-    /// Stops using a damaged snapshot. Its file stays until another one takes its name. The next
-    /// scrub reports it.
+    /// Marks a snapshot as damaged, and stops using it. Its file stays until another one takes its
+    /// name. The next scrub reports it.
     pub(crate) fn forget(&self, id: SnapshotId) {
         let state = &mut *self.state();
         state.damaged.extend(state.held.extract_if(.., |held| held.id() == id));
@@ -443,7 +445,7 @@ impl SnapshotStore {
 const CHUNKS_BYTES_MAX: usize = 64 << 20;
 
 impl State {
-    /// How many bytes are here of a snapshot that is arriving or waits for its write.
+    /// The bytes received of a snapshot that is arriving or waits for its install.
     fn held_of(&self, is_it: impl Fn(&Snapshot) -> bool) -> Option<u64> {
         let arriving = self.arriving.as_ref().filter(|arriving| is_it(&arriving.snapshot));
         let arrived = self.arrived.iter().find(|(arrived, _)| is_it(arrived));

@@ -1,4 +1,5 @@
-//! Spare segments: files of zeros with a temporary name, prepared before the log needs them.
+//! Preallocated segments (*spares*): files of zeros with a temporary name, written before the log
+//! needs them.
 //!
 //! A sync costs less after overwriting existing blocks than after appending, and the space is
 //! allocated early. Until it is renamed such a file means nothing, and recovery removes it.
@@ -12,26 +13,28 @@ use crate::error::{DiskError, WalError};
 /// each later sync of a few sectors takes more processor time.
 const CHUNK_BYTES: usize = 64 << 10;
 
-/// A job that prepares a segment. [Run](SpareJob::run) it on any thread.
+/// Preallocation of a segment, as a job. [Run](SpareJob::run) it on any thread.
+#[doc(alias = "preallocate")]
 pub struct SpareJob {
     pub(crate) disk: Arc<dyn Disk>,
     pub(crate) number: u64,
     pub(crate) bytes: u64,
 }
 
-/// A prepared segment. Pass it to [`Log::offer_spare`](crate::Log::offer_spare).
+/// A preallocated segment. Pass it to [`Log::offer_spare`](crate::Log::offer_spare).
+#[doc(alias = "preallocated segment")]
 pub struct Spare {
     pub(crate) file: NamedFile,
     pub(crate) bytes: u64,
 }
 
 impl SpareJob {
-    /// Prepares the segment: creates the file, fills it with zeros, and syncs it.
+    /// Preallocates the segment: creates the file, fills it with zeros, and syncs it.
     ///
     /// # Errors
     /// [`WalError::NoSpace`] if the disk is full, or [`WalError::Disk`]. The log does not depend on
-    /// the result: it tries again when it needs a segment. [`Wal`](crate::Wal), which reports the
-    /// room that is left to its callers, treats [`WalError::Disk`] as a failure of the log.
+    /// the result: it tries again when it needs a segment. [`Wal`](crate::Wal), whose callers wait
+    /// for free space, treats [`WalError::Disk`] as a failure of the log.
     pub fn run(self) -> Result<Spare, WalError> {
         self.prepare().map_err(WalError::of_new_file)
     }

@@ -1,5 +1,5 @@
-//! The log on its own writer thread: writes are queued without waiting, receipts come back in
-//! order.
+//! The write-ahead log on its own writer thread, with group commit: writes are queued without
+//! waiting, receipts come back in order.
 
 use std::collections::VecDeque;
 use std::io;
@@ -37,24 +37,29 @@ pub enum Completion {
     /// The log failed. This comes at most once and is the last completion: writes that are not
     /// acknowledged yet never will be.
     Failed(WalError),
-    /// A segment or snapshot on disk is damaged. Nothing is lost while the process runs, because
+    /// Corruption of a segment or snapshot on disk. Nothing is lost while the process runs, because
     /// its memory has the data. For [`Repair::Entries`], pass the entries after that index to
     /// [`Wal::rewrite`]. For [`Repair::Snapshot`], take another snapshot.
+    #[doc(alias = "corruption")]
     Damaged(Repair),
 }
 
-/// Whether the disk has room for the log.
+/// Free space: whether the disk has enough for the log.
+#[doc(alias = "free space")]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize), serde(rename_all = "kebab-case"))]
 pub enum Space {
-    /// The log has found room whenever it asked for some.
+    /// Enough free space: the last allocation for the log succeeded.
+    #[doc(alias = "enough")]
     Ample,
-    /// There was no room for the next segment. Submitted writes still find room, or wait until
-    /// there is some. Submit only votes until then.
+    /// Disk full: the next segment could not be preallocated. Submitted writes still fit, or wait
+    /// until there is free space. Submit only votes until then.
+    #[doc(alias = "disk full")]
     Low,
 }
 
-/// A log that was just opened, and the state that it restored.
+/// A [`Wal`] that was just opened, and the state that it restored.
+#[doc(alias = "OpenedWal")]
 pub struct Opened {
     /// The open log.
     pub wal: Wal,
@@ -85,21 +90,22 @@ pub struct WalStats {
     pub longest_sync: Duration,
     /// The time to write and sync all batches.
     pub total_sync: Duration,
-    /// Bytes read again to check them for damage.
+    /// Bytes that the scrub read to check them for corruption.
     pub scrubbed_bytes: u64,
     /// How often recovery or the scrub found damage.
     pub damages: u64,
     /// How often recovery repaired damage, or a damaged segment was rewritten.
     pub repairs: u64,
-    /// How often the writer had to wait for room on the disk.
+    /// How often the writer had to wait for free space on the disk.
     pub waits_for_space: u64,
 }
 
-/// A durable log with a writer thread.
+/// A write-ahead log (WAL) with a writer thread.
 ///
-/// The thread writes the queued writes as one batch with one sync, up to
-/// [`WalConfig::batch_bytes`]: the longer a sync takes, the more writes share the next one. There
-/// is no timer. Dropping a `Wal` closes it like [`Wal::close`], but only logs an error.
+/// Group commit: the thread writes the queued writes as one batch with one sync, up to
+/// [`WalConfig::batch_bytes`], so the longer a sync takes, the more writes share the next one.
+/// There is no timer. Dropping a `Wal` closes it like [`Wal::close`], but only logs an error.
+#[doc(alias("write-ahead log", "group commit"))]
 pub struct Wal {
     shared: Arc<Shared>,
     snapshots: SnapshotStore,
@@ -111,19 +117,19 @@ pub struct Wal {
 struct Shared {
     queue: Mutex<Queue>,
     wake: Condvar,
-    /// The most bytes that the submitted writes that are not durable yet can take on disk.
+    /// Upper bound on the size of unsynced writes.
     backlog: AtomicU64,
-    /// The number of bytes that certainly find room, the backlog included.
+    /// The bytes that fit even if the disk is full by now, the backlog included.
     room: AtomicU64,
     space_low: AtomicBool,
     stats: Mutex<WalStats>,
 }
 
-/// The jobs that wait for the writer. Callers must bound the queue, see [`Wal::backlog_bytes`].
+/// The jobs that wait for the writer. Callers must apply backpressure, see [`Wal::backlog_bytes`].
 #[derive(Default)]
 struct Queue {
     jobs: VecDeque<Job>,
-    /// Findings of the helpers, at most one of each.
+    /// Results of the background threads, at most one of each.
     findings: VecDeque<Finding>,
     /// The writer sleeps and must be woken, which takes a system call.
     asleep: bool,
@@ -158,7 +164,8 @@ enum Job {
     MarkJoined,
 }
 
-/// Gets each completion. Boxed, so that the threads of the log are compiled once, not for each caller.
+/// Gets each completion. Boxed, so that the threads of the log are compiled once, not for each
+/// caller.
 type OnCompletion = Box<dyn FnMut(Completion) + Send>;
 
 /// Gets the result of a rewrite.
@@ -180,7 +187,7 @@ impl Wal {
         Self::open_on(open_directory(&config.dir)?, config, on_completion)
     }
 
-    /// Opens the log on another disk; otherwise like [`Wal::open`]. `config.dir` only serves
+    /// Opens the log on another disk; otherwise like [`Wal::open`]. `config.dir` appears only in
     /// messages.
     ///
     /// # Errors
@@ -242,9 +249,9 @@ impl Wal {
         self.push(Job::Compact(base));
     }
 
-    /// Writes entries again, up to the last one submitted: to replace a damaged segment, all entries
-    /// after the index of [`Repair::Entries`]; to delete all segments, those after the base of the
-    /// log.
+    /// Rewrites the log with these entries, which reach to the last one submitted. To replace a
+    /// damaged segment, pass all entries after the index of [`Repair::Entries`]. To replace all
+    /// segments, pass those after the base of the log.
     pub fn rewrite(&self, entries: Vec<Entry>) {
         self.rewrite_then(entries, drop);
     }
@@ -281,27 +288,31 @@ impl Wal {
         &self.snapshots
     }
 
-    /// Reports whether the disk has room. While it is [`Space::Low`], refuse new commands. That is
-    /// too late for writes that are already on their way: use [`Wal::room_bytes`] for those.
+    /// Free space: whether the disk has enough. While it is [`Space::Low`], reject new commands.
+    /// That is too late for writes in flight: use [`Wal::room_bytes`] for those.
+    #[doc(alias("free space", "disk full"))]
     #[must_use]
     pub fn space(&self) -> Space {
         if self.shared.space_low.load(Ordering::Relaxed) { Space::Low } else { Space::Ample }
     }
 
-    /// The most bytes that the submitted writes that are not durable yet can take on disk. The
-    /// queue has no limit: the caller must stop taking input when this exceeds a limit of its own.
+    /// Upper bound on the size of unsynced writes, in bytes on disk. Use it for backpressure: the
+    /// queue has no limit, so the caller must stop taking input when this exceeds a limit of its
+    /// own.
+    #[doc(alias("backpressure", "unsynced bytes"))]
     #[must_use]
     pub fn backlog_bytes(&self) -> u64 {
         self.shared.backlog.load(Ordering::Acquire)
     }
 
-    /// The number of bytes, as [`Wal::bytes_of`] counts them, that can be submitted without waiting
-    /// for room, even if the disk is full by now.
+    /// Free space that is preallocated: the bytes, as [`Wal::bytes_of`] counts them, that can be
+    /// submitted without waiting, even if the disk is full by now. Use it for backpressure.
     ///
-    /// Receipts come in the order of the writes, so a vote after commands that wait for room has to
-    /// wait for them. Votes never wait if the caller submits at most this many bytes of other
-    /// writes at a time. The number grows once the next segment is prepared; if that fails for lack
-    /// of room, [`Wal::space`] reports it.
+    /// Receipts come in the order of the writes, so a vote after commands that wait for space has
+    /// to wait for them. Votes never wait if the caller submits at most this many bytes of other
+    /// writes at a time. The number grows once the next segment is preallocated; if the disk is too
+    /// full for that, [`Wal::space`] reports it.
+    #[doc(alias("free space", "backpressure"))]
     #[must_use]
     pub fn room_bytes(&self) -> u64 {
         // The order matters: the writer first reduces the room, then the backlog.
@@ -309,9 +320,10 @@ impl Wal {
         self.shared.room.load(Ordering::Acquire).saturating_sub(backlog)
     }
 
-    /// The most bytes that one write of these entries can take, with a vote and a truncation. A
-    /// write larger than a segment, [`WalConfig::segment_bytes`], never fits into
+    /// Upper bound on the encoded size of one write of these entries, with a vote and a truncation.
+    /// A write larger than a segment, [`WalConfig::segment_bytes`], never fits into
     /// [`Wal::room_bytes`].
+    #[doc(alias = "encoded_len")]
     #[must_use]
     pub fn bytes_of(entries: &[Entry]) -> u64 {
         Log::bytes_of(entries)
@@ -356,7 +368,7 @@ impl Shared {
         lock(&self.queue)
     }
 
-    /// Queues a finding of a helper for the writer.
+    /// Queues a result of a background thread for the writer.
     fn found(&self, finding: Finding) {
         let mut queue = self.queue();
         queue.findings.push_back(finding);

@@ -139,7 +139,7 @@ impl Node {
         }
     }
 
-    /// Hands out committed entries, each once, while the state machine keeps up.
+    /// Hands out committed entries, each once, while the state machine keeps up (backpressure).
     pub(super) fn hand_out_committed(&mut self, out: &mut Committed) {
         if self.handed_out == self.commit_index {
             return;

@@ -21,7 +21,7 @@ impl Node {
     }
 
     /// Shortens the wait for a leader whose process has ended. The others need about a heartbeat to
-    /// notice it too, and would refuse their votes before that. A random time on top separates the
+    /// notice it too, and would refuse their votes before that. Random jitter on top separates the
     /// candidates (§5.2), by several syncs of a slow disk.
     pub(super) fn on_peer_gone(&mut self, peer: NodeId) {
         let follows = matches!(self.role, Role::Follower(_)) && self.leader() == Some(peer);
@@ -49,7 +49,7 @@ impl Node {
         }
     }
 
-    /// Handles a request for this node's vote. `refuse_at_the_gate` has already refused it if a
+    /// Handles a request for this node's vote. `precheck_message` has already refused it if a
     /// leader is alive.
     pub(super) fn on_request_vote(
         &mut self,

@@ -1,10 +1,10 @@
-//! A node whose state machine has not caught up with the log does not lead while another node can.
+//! Apply lag: a node whose state machine lags behind the log does not lead while another can.
 //!
 //! The leader answers a write when its state machine has applied it, so a leader that still
-//! restores a snapshot, or applies a long log, keeps every client waiting. Such a node gives way:
-//! the leader does not hand over to it, it lets an election timeout pass before it campaigns, and
-//! if it is elected all the same, it hands over to the first node that is ready. If no other node
-//! leads, it does, because a slow leader is better than none.
+//! restores a snapshot, or applies a long log, keeps every client waiting. Such a node defers its
+//! campaign: the leader does not hand over to it, it lets an election timeout pass before it
+//! campaigns, and if it is elected all the same, it hands over to the first node that is ready. If
+//! no other node leads, it does, because a slow leader is better than none.
 //!
 //! Safety does not depend on this. The transport reports beside a peer's messages how much the peer
 //! has applied ([`Node::note_applied`]); without a report the leader assumes that the peer is
@@ -26,9 +26,10 @@ pub(super) fn is_loaded(log: &Log, commit: LogIndex, config: &Config, applied: L
 }
 
 impl Node {
-    /// Notes that the state machine of `peer` has applied the log up to `index`, as the peer
-    /// reports beside its messages; call this before feeding in those messages. The report is a
-    /// hint, which may be late or wrong, and only a leader uses it.
+    /// Records a peer's applied index, which the peer reports beside its messages; call this before
+    /// feeding in those messages. The report is a hint, which may be late or wrong, and only a
+    /// leader uses it.
+    #[doc(alias = "report_applied")]
     pub fn note_applied(&mut self, peer: NodeId, index: LogIndex) {
         if let Role::Leader(leader) = &mut self.role
             && let Some(peer) = leader.peer_mut(peer)

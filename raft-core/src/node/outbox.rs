@@ -2,7 +2,7 @@
 //! stable storage before responding").
 //!
 //! No message leaves before the node's current term and vote are durable. An acknowledgement of
-//! entries covers only those that the log knows to be durable (see `acknowledge_leader`), and a
+//! entries covers only those that the log knows to be durable (see `send_append_ack`), and a
 //! candidate's own vote counts when its receipt comes in. So the caller may send every message at
 //! once, and the leader's own AppendEntries leave in parallel with its disk write (thesis §10.2.1).
 
@@ -27,7 +27,7 @@ const WAITING_MESSAGES_MAX: usize = 4096;
 /// Messages that wait to be sent, and writes in flight.
 #[derive(Clone, Debug)]
 pub(super) struct Outbox {
-    /// The number of this life of the node, for its tickets.
+    /// The boot id of the node, for its tickets.
     life: u64,
     messages: Vec<Envelope>,
     writes: VecDeque<WriteInFlight>,

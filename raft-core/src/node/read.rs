@@ -271,8 +271,8 @@ impl Node {
 }
 
 impl Leader {
-    /// Forgets the follower's earlier question. A follower has one at a time, which bounds the
-    /// questions that wait here, whatever a peer sends.
+    /// Drops the follower's earlier request. A follower has one at a time, which bounds the
+    /// requests that wait here, whatever a peer sends.
     fn forget_other_question(&mut self, follower: NodeId) {
         let is_its = |read: &WaitingRead| match read.asker {
             Asker::Follower { id, .. } => id == follower,

@@ -127,8 +127,9 @@ impl Node {
         }
     }
 
-    /// Until when this node takes a leader to be alive: an election timeout after it last heard from
-    /// one, or the end of time while it leads.
+    /// Leader stickiness deadline: until then this node assumes that a leader is alive. It is an
+    /// election timeout after it last heard from one, or the end of time while it leads.
+    #[doc(alias = "stickiness")]
     #[must_use]
     pub const fn led_until(&self) -> Instant {
         match &self.role {
@@ -228,6 +229,7 @@ impl Node {
         oldest.is_some_and(|(since, _)| self.now.since(since) >= self.config.election_timeout)
     }
 
+    /// Restarts the election timer, with jitter so that split votes are rare (§5.2).
     pub(super) fn reset_election_timer(&mut self) {
         let timeout = self.random.between_once_and_twice(self.config.election_timeout);
         self.election_deadline = self.now.after(timeout);
@@ -240,11 +242,11 @@ impl Node {
         if self.may_campaign() { due } else { Instant::FAR_FUTURE }
     }
 
-    /// Whether this node may campaign. It needs a vote, a term that is left and a disk that does
-    /// not hang. It may not while it knows that it has lost entries which it may have acknowledged,
-    /// nor while its log means another node by its number. A configuration without this node counts
-    /// only once it is committed: until then its log may be the only one that can win, and the
-    /// others need it to (thesis §4.2.2).
+    /// Whether this node may campaign. It must be a voter, below the highest term, with a disk that
+    /// does not hang. It may not while it knows that it has lost entries which it may have
+    /// acknowledged, nor while its log means another node by its number. A configuration without
+    /// this node counts only once it is committed: until then its log may be the only one that can
+    /// win, and the others need it to (thesis §4.2.2).
     pub(super) fn may_campaign(&self) -> bool {
         self.hard_state.term < TERM_MAX
             && !self.disk_hangs()

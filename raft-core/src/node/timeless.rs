@@ -1,5 +1,5 @@
-//! Removes time from a node's state, for model checkers, which try every order of events instead of
-//! measuring time.
+//! Time abstraction: removes time from a node's state, for model checkers, which try every order of
+//! events instead of measuring time.
 //!
 //! With time, a node would have infinitely many states, but the order of two moments matters only
 //! in a few places. [`Node::forget_time`] moves every moment that a node remembers: either it has
@@ -12,14 +12,15 @@ use crate::alarm::{Alarm, Forgetting};
 use crate::random::Random;
 
 impl Node {
-    /// Moves every moment that this node remembers to one of two places. A moment that has passed
-    /// when `passed` rings, or by [`Alarm::ORIGIN`] if that is `None`, moves to the past; any other
-    /// moves to where its [`Alarm`] rings (so a moment that was set just now passes only the next
-    /// time that the node forgets the time). This also resets the random numbers, and sets the
-    /// clock to [`Alarm::ORIGIN`].
+    /// Time abstraction for model checking: normalizes every deadline of this node. One that has
+    /// expired when `passed` fires, or by [`Alarm::ORIGIN`] if that is `None`, moves to the past;
+    /// any other moves to where its [`Alarm`] fires (so a deadline that was set just now expires
+    /// only in the next call). This also resets the random numbers, and sets the clock to
+    /// [`Alarm::ORIGIN`].
     ///
     /// # Panics
     /// If leases are on: a lease is made of nothing but time.
+    #[doc(alias("normalize_time", "time abstraction"))]
     pub fn forget_time(&mut self, passed: Option<Alarm>) {
         assert!(self.config.lease_clock_drift_ppm.is_none(), "a lease is made of time");
         let passed = passed.map_or(Alarm::ORIGIN, Alarm::rings_at);

@@ -1,5 +1,5 @@
 //! Leadership transfer (thesis §3.10): `transfer_leadership` → the target catches up, while the
-//! leader refuses proposals → `hand_over` sends TimeoutNow → `on_timeout_now` at the target, which
+//! leader refuses proposals → `send_timeout_now` → `on_timeout_now` at the target, which
 //! campaigns with the leader's consent.
 //!
 //! If the target does not take over within an election timeout, the leader goes on leading. But it

@@ -2,7 +2,7 @@
 //! separate thread, it can wait for readers without delaying anything else.
 //!
 //! While the thread is idle and nobody reads, the driver applies [quick](StateMachine::is_quick)
-//! commands itself, which saves two context switches for each batch.
+//! commands inline, which saves two context switches for each batch.
 
 use std::collections::VecDeque;
 use std::io;
@@ -40,7 +40,7 @@ const ENTRIES_PER_LOCK: usize = 512;
 /// The most entries that the driver applies itself in one turn.
 const QUICK_ENTRIES_MAX: usize = 256;
 
-/// The shortest and the longest pause before a state machine without room tries again.
+/// The bounds of the exponential backoff while the disk of the state machine is full.
 const NO_ROOM_PAUSES: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(2));
 
 /// The state machine and the last entry that it reflects. Both change together.

@@ -1,4 +1,4 @@
-//! Bootstrapping: a node with an empty log asks its peers first. It founds a cluster only with
+//! Bootstrapping: a node with an empty log asks its peers first. It bootstraps a cluster only with
 //! other empty nodes; if a peer has a cluster, it waits to be added.
 
 use std::time::Duration;
@@ -17,7 +17,8 @@ use crate::status::Joining;
 const EMPTY_INTERVAL: Duration = Duration::from_millis(20);
 const LATER_INTERVAL: Duration = Duration::from_millis(100);
 
-/// How long a founder with another list of peers is no reason to stop: both may yet find a cluster.
+/// How long a node tolerates an initial member with another list of peers before it stops: both may
+/// yet find an existing cluster.
 const DISAGREEMENT_GRACE: Duration = Duration::from_secs(2);
 
 /// The state of a node until its log names the directories of all voters.
@@ -106,8 +107,8 @@ impl Driver {
         self.stop_if_disowned(members, &answers)
     }
 
-    /// Keeps an empty node from campaigning until all founders are there or its patience is over,
-    /// and for as long as a peer has a cluster.
+    /// Keeps an empty node from campaigning until all initial members are there or the bootstrap
+    /// timeout is over, and for as long as a peer has a cluster.
     fn wait_for_cluster(
         &mut self,
         now: Moment,

@@ -50,8 +50,8 @@ impl FullDisk {
         Self { segment_bytes, ..Self::default() }
     }
 
-    /// Reads the log's free space at the beginning of a turn. A state machine without room counts as
-    /// a full log: entries that it cannot apply would pile up in memory.
+    /// Reads the log's free space at the beginning of a turn. A state machine without room counts
+    /// as a full log: entries that it cannot apply would pile up in memory.
     pub(crate) fn observe(&mut self, wal: &Wal, state_lacks_room: bool) {
         self.begin_turn(if state_lacks_room { Space::Low } else { wal.space() }, wal.room_bytes());
     }
@@ -72,7 +72,7 @@ impl FullDisk {
         self.is_full.load(Ordering::Relaxed)
     }
 
-    /// The same for other tasks.
+    /// Shares [`is_full`](Self::is_full) with other tasks.
     pub(crate) fn flag(&self) -> Arc<AtomicBool> {
         Arc::clone(&self.is_full)
     }

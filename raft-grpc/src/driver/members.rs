@@ -29,7 +29,8 @@ impl Driver {
         }
     }
 
-    /// The `target` of a change from `members`, with all names that can be recorded now.
+    /// The `target` of a change from `members`, with the cluster id and the directory ids that can
+    /// be recorded now.
     pub(super) fn named(&self, members: &Membership, target: &Membership) -> Membership {
         match self.older_member(members) {
             Some(_) => target.clone(),
@@ -37,8 +38,9 @@ impl Driver {
         }
     }
 
-    /// A member that may run an older program. In a log of that program, only a leader that sees
-    /// all voters upgraded names the cluster: no node can then drop the name and choose another.
+    /// A member that may run an older release. If that release wrote the log, a leader records the
+    /// cluster id only when it sees all voters upgraded: no node can then drop the id and choose
+    /// another.
     pub(super) fn older_member(&self, members: &Membership) -> Option<NodeId> {
         let is_upgrade = members.cluster().is_none() && !self.bootstrap.began_empty;
         self.identity.older_member(members, is_upgrade)

@@ -1,4 +1,4 @@
-//! Operator requests in the driver: membership changes, leadership transfers and snapshots.
+//! Admin requests in the driver: membership changes, leadership transfers and snapshots.
 
 use raft_core::{
     ChangeRefusal, Instant as Moment, LogIndex, LogPosition, RoleKind, SnapshotId, TransferRefusal,
@@ -57,8 +57,8 @@ impl Driver {
         }
     }
 
-    /// Writes the log again from the older snapshot on: the files with earlier entries are deleted.
-    /// Then answers whether it was possible.
+    /// Purges the log: rewrites it from the older snapshot on, so that the files with earlier
+    /// entries are deleted. Then answers whether it was possible.
     fn forget(&mut self, answer: Answer<bool>) {
         let held = self.wal.snapshots().held();
         let [.., older, _] = &held[..] else {

@@ -55,7 +55,8 @@ struct Copies {
 }
 
 impl Copies {
-    /// If a peer waits for a copy, lets it wait longer, because none was possible now.
+    /// Exponential backoff: if a peer waits for a copy that was not possible now, delays the next
+    /// attempt.
     fn put_off(&mut self) {
         if self.awaiting.is_empty() {
             return;
@@ -65,7 +66,7 @@ impl Copies {
     }
 }
 
-/// The shortest and the longest pause after a failure to copy the state.
+/// The bounds of the backoff after a failure to copy the state.
 const PAUSES: (Duration, Duration) = (Duration::from_secs(5), Duration::from_secs(300));
 
 /// The progress of a new snapshot.
@@ -188,7 +189,8 @@ impl Snapshots {
         std::mem::take(&mut self.copies.awaiting)
     }
 
-    /// Whether the state may be copied: after a failure, mostly because the disk is full, not at once.
+    /// Whether the backoff after a failed copy is over. A copy mostly fails because the disk is
+    /// full.
     pub(crate) fn may_copy(&self) -> bool {
         self.copies.not_before.is_none_or(|moment| Instant::now() >= moment)
     }

@@ -1,6 +1,6 @@
-//! The watchdog: health is progress. A heartbeat shows that a small packet arrived, not that entries
-//! replicate or apply. A leader that makes no progress gives up its role if another node could do
-//! better, and then lets the others campaign first.
+//! The watchdog: health is progress. A heartbeat shows that a small packet arrived, not that
+//! entries replicate or apply. A leader that makes no progress gives up its role if another node
+//! could do better, and then lets the others campaign first.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -20,10 +20,11 @@ const PATIENCE_MIN: Duration = Duration::from_secs(2);
 /// How many election timeouts a stall lasts at least.
 const PATIENCE_TIMEOUTS: u32 = 4;
 
-/// How many election timeouts a sick node leaves to other candidates.
+/// How many election timeouts a stalled node waits, so that other candidates come first.
 const HEAD_START_TIMEOUTS: u32 = 2;
 
-/// A standstill that no other node would avoid counts as a stall after this multiple of the patience.
+/// A standstill that no other node would avoid counts as a stall after this multiple of the stall
+/// timeout.
 const SHARED_STALL_FACTOR: u32 = 3;
 
 /// How long a node that has stepped down lets the others campaign first. It cannot tell whether its
@@ -34,7 +35,7 @@ const PROBATION: Duration = Duration::from_secs(30);
 #[derive(Debug)]
 pub(crate) struct Watchdog {
     election_timeout: Duration,
-    /// Keeps several sick nodes from campaigning at the same moment.
+    /// Random jitter, which keeps several stalled nodes from campaigning at the same moment.
     jitter: Duration,
     due: Moment,
     commit: Option<Standstill>,

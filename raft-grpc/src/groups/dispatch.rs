@@ -1,10 +1,10 @@
-//! Delivery of incoming messages to the groups that run on this node.
+//! Demultiplexing: delivery of incoming messages to the groups that run on this node.
 //!
 //! All groups share the incoming streams, so a slow group must not delay the others. Each group has
 //! a bounded inbox. While there is only one group, a full inbox stops the stream, and HTTP/2 flow
-//! control stops the sender. With several groups, the stream waits only briefly for a full inbox,
-//! then drops the group's messages, and does not wait for this group again until its inbox had
-//! space once. Raft resends what matters.
+//! control passes the backpressure to the sender. With several groups, the stream waits only
+//! briefly for a full inbox, then drops the group's messages, and does not wait for this group
+//! again until its inbox had space once. Raft resends what matters.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};

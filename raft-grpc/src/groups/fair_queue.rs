@@ -1,6 +1,6 @@
-//! A fair queue for a resource that several groups share, such as the stream to another node. Each
-//! group has its own share with two limits, and the receiver takes items from the groups in turn: a
-//! busy or blocked group does not delay the others.
+//! A fair queue that multiplexes several groups onto one resource, such as the stream to another
+//! node. Each group has its own share with two limits, and the receiver takes items from the groups
+//! in turn: a busy or blocked group does not delay the others.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

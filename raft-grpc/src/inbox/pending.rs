@@ -219,8 +219,8 @@ struct Pending {
     bytes: u64,
 }
 
-/// The limits for pending proposals; beyond them the driver takes no more. They also limit the
-/// backlog of a slow state machine.
+/// Backpressure limits for pending proposals: beyond them the driver takes no more. They also limit
+/// the backlog of a slow state machine.
 const PENDING_MAX: usize = 65_536;
 const PENDING_BYTES_MAX: u64 = 64 << 20;
 

@@ -1,13 +1,14 @@
 //! Forwarding proposals from a follower to the leader. Each peer has one task and one stream,
-//! opened on first use.
+//! opened on first use. The stream uses pipelining: a proposal does not wait for the answers to
+//! earlier ones.
 //!
 //! A proposal that may have reached the leader is never resent: if the stream breaks, all proposals
 //! without an answer have an unknown outcome. Proposals that still wait in the queue were certainly
 //! not sent, and their callers look for the leader again.
 //!
-//! All groups share the stream. Each group has its own queue, and may have at most as many
-//! unanswered proposals as there are free places: so a group whose leader does not answer cannot
-//! block the others.
+//! All groups are multiplexed onto the stream. Each group has its own queue, and may have at most
+//! as many unanswered proposals as there are free places: so a group whose leader does not answer
+//! cannot block the others.
 
 use std::collections::{BTreeMap, HashMap};
 use std::convert::Infallible;
@@ -277,8 +278,8 @@ impl Forwarder {
         frame
     }
 
-    /// Until the next attempt, all proposals are refused at once, so that their callers look for
-    /// another leader.
+    /// During the backoff all proposals are refused at once, so that their callers look for another
+    /// leader.
     async fn refuse_for_a_while(&mut self) {
         let pause = tokio::time::sleep(self.backoff.next_pause());
         tokio::pin!(pause);

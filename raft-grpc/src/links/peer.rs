@@ -1,7 +1,7 @@
 //! Outgoing Raft messages: bounded queues and long-lived streams for each peer. A slow or dead peer
 //! fills only its own queues. Messages that do not fit are dropped, because Raft resends what
-//! matters, and an old heartbeat is useless. All groups share the streams, but each has its own
-//! part of the queue, and they send in turn.
+//! matters, and an old heartbeat is useless. All groups are multiplexed onto the streams, but each
+//! has its own part of the queue, and they send in turn.
 //!
 //! Log entries and snapshot chunks have their own queues and connections ([`Lane`]), so that
 //! heartbeats and votes never wait for them.
@@ -40,8 +40,8 @@ pub(crate) use answer::Answer;
 use lane::{Heartbeats, Lane};
 use state::LinkState;
 
-/// The limits of one group's queue for one peer: twice what raft-core sends to a peer without an
-/// acknowledgement.
+/// The limits of one group's queue for one peer: twice raft-core's pipelining window, the bytes
+/// that it sends to a peer without an acknowledgement.
 const QUEUE_MESSAGES_MAX: usize = 1024;
 const QUEUE_BYTES_MAX: u64 = 16 << 20;
 
@@ -67,7 +67,8 @@ pub struct PeerLink {
     pub id: NodeId,
     /// The address of the peer, as `host:port`; empty if unknown.
     pub address: String,
-    /// The note that the peer publishes ([`NodeConfig::note`](crate::NodeConfig)).
+    /// Member metadata: the note that the peer publishes ([`NodeConfig::note`](crate::NodeConfig)).
+    #[doc(alias = "metadata")]
     pub note: String,
     /// Whether there is a connection on which the peer has accepted this node.
     pub connected: bool,
@@ -79,9 +80,10 @@ pub struct PeerLink {
     /// Messages that were dropped because there was no connection or the queue was full. Raft
     /// resends what matters.
     pub dropped: u64,
-    /// How many whole seconds the peer's wall clock is ahead of this node's, negative if it lags.
-    /// Known only for peers that have sent something in the last ten seconds: a leader knows all
-    /// clocks, a follower only the leader's.
+    /// Clock skew: how many whole seconds the peer's wall clock is ahead of this node's, negative
+    /// if it lags. Known only for peers that have sent something in the last ten seconds: a leader
+    /// knows all clocks, a follower only the leader's.
+    #[doc(alias = "clock_skew")]
     pub clock_ahead_seconds: Option<i64>,
 }
 

@@ -1,4 +1,5 @@
-//! The check that a node which an operator adds again is the member with its number.
+//! The probe before an existing member is added again or promoted: the node at the address must be
+//! that member.
 
 use raft_core::GroupId;
 use tokio::time::{Instant, timeout};
@@ -9,7 +10,7 @@ use crate::links::handshake::{Identity, Refusal, Refused};
 use crate::links::receipts::ReceiptTimer;
 use crate::orders::{Done, Edit, LeaderOrder, OrderError, Orders};
 
-/// Carries out an operator's request on this node, unless it takes another node for a member.
+/// Executes an admin request on this node, unless the request mistakes another node for a member.
 pub(crate) async fn carry_out_checked(
     identity: &Identity,
     orders: &Orders,

@@ -1,4 +1,4 @@
-//! The gRPC service for other nodes: passes their Raft messages, forwarded proposals and operator
+//! The gRPC service for other nodes: passes their Raft messages, forwarded proposals and admin
 //! requests to the groups' queues, and returns the answers.
 
 use std::sync::Arc;
@@ -34,7 +34,7 @@ use crate::telemetry::meters::refused_peers;
 /// How many replies of a stream may wait to be written to the connection.
 const REPLIES_MAX: usize = 2;
 
-/// The maximum timeout of a forwarded operator request.
+/// The maximum timeout of a forwarded admin request.
 const ORDER_TIMEOUT_MAX: Duration = Duration::from_secs(3600);
 
 /// The server side of `proto/raft.proto`.
@@ -298,8 +298,8 @@ struct Forwarding {
 }
 
 impl Forwarding {
-    /// Proposes the received commands and sends the answers, until the stream ends. Receives
-    /// nothing while there might be no place for the answers.
+    /// Proposes the received commands and sends the answers, until the stream ends. Backpressure:
+    /// receives nothing while the queue of answers may lack space.
     async fn serve(mut self) -> Result<(), Status> {
         let (answers, mut answered) = mpsc::channel(UNDER_WAY_MAX);
         let mut ready = Vec::new();

@@ -1,4 +1,4 @@
-//! Rate limits for log lines that a peer or a stranger can cause.
+//! Rate limits for log lines that a peer or a non-member can cause.
 
 use std::collections::VecDeque;
 use std::sync::{Mutex, PoisonError};

@@ -1,5 +1,5 @@
-//! The code that `proto/generate` makes from `proto/raft.proto`. Only this crate uses it; `convert.rs` and
-//! `handshake.rs` check and interpret the fields.
+//! The code that `proto/generate` makes from `proto/raft.proto`. Only this crate uses it;
+//! `convert.rs` and `handshake.rs` check and interpret the fields.
 #![allow(
     missing_docs,
     unreachable_pub,

@@ -1,10 +1,12 @@
-//! The errors of operator requests.
+//! The errors of admin requests.
 
 use std::fmt;
 
 use raft_core::{ChangeRefusal, LogIndex, NodeId, TransferRefusal};
 
-/// Why an operator request failed.
+/// Admin request error: why a membership change, a leadership transfer, a snapshot or a purge of
+/// the log failed.
+#[doc(alias = "AdminError")]
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum OrderError {
@@ -34,18 +36,23 @@ pub enum OrderError {
     /// The node is not a member.
     #[error("{0} is not a member; add it first")]
     NotAMember(NodeId),
-    /// The node was removed just now, and this leader is still informing it. If it came back
-    /// without its log now, the leader would rely on its old progress. Try again in a moment.
+    /// Removal in progress: the node was removed just now, and this leader is still informing it.
+    /// If it came back without its log now, the leader would rely on its old progress. Try again in
+    /// a moment.
+    #[doc(alias = "RemovalInProgress")]
     #[error("{0} is still being removed; try again in a moment")]
     Leaving(NodeId),
-    /// The member with this number has another data directory than the node at the given address.
+    /// Directory id mismatch: the member with this node id has another data directory than the node
+    /// at the given address.
+    #[doc(alias = "DirectoryIdMismatch")]
     #[error(
         "{0} is a member, and the node at that address has another data directory or does not answer; to replace the \
          member, remove it first, and add it again"
     )]
     LostDirectory(NodeId),
-    /// A node that joined can vote only if the log has its directory, which an older program would
-    /// not keep.
+    /// Upgrade required: a node that joined can vote only if the log has its directory id, which a
+    /// member on an older release would drop.
+    #[doc(alias = "UpgradeRequired")]
     #[error("{id} cannot vote yet: {older} runs an older program; upgrade all members first")]
     OlderMember {
         /// The learner.
@@ -56,8 +63,10 @@ pub enum OrderError {
     /// The node is the only voter, so nobody could vote after its removal.
     #[error("{0} is the only voter and cannot be removed")]
     LastVoter(NodeId),
-    /// The node did not take over in time, so the old leader continues, or was elected again. A node
-    /// that was only slow may still start the election that it was asked for.
+    /// Leadership transfer failed: the target did not take over in time, so the old leader
+    /// continues, or was elected again. A node that was only slow may still start the election that
+    /// it was asked for.
+    #[doc(alias = "TransferFailed")]
     #[error("{0} did not take over; check that it is running and has caught up")]
     DidNotTakeOver(NodeId),
     /// The change was started, but another leader's log replaced it: it has no effect.
@@ -92,7 +101,8 @@ pub enum OrderError {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Lag {
-    /// The node does not answer.
+    /// Unreachable: the node does not answer.
+    #[doc(alias = "Unreachable")]
     Silent,
     /// The node lacks so many entries.
     Entries(u64),
@@ -101,8 +111,9 @@ pub enum Lag {
         /// How many bytes of the snapshot it has.
         held: u64,
     },
-    /// The node has the log, but its state machine is still restoring a snapshot or applying a long
-    /// log.
+    /// Apply lag: the node has the log, but its state machine is still restoring a snapshot or
+    /// applying a long log.
+    #[doc(alias = "ApplyLag")]
     Loading {
         /// The last index that the node has applied.
         applied: LogIndex,

@@ -1,4 +1,4 @@
-//! Forwarding operator requests to the leader. A request that the leader may have started is never
+//! Forwarding admin requests to the leader. A request that the leader may have started is never
 //! sent again.
 //!
 //! Each request gets its own connection, because requests are rare. A leader whose version accepts
@@ -35,7 +35,8 @@ impl From<Nobody> for OrderError {
 
 /// Sends the request to the leader, whichever node that is, and returns the result.
 ///
-/// Boxed, so that the gRPC client is compiled here once, and not again in each crate that calls this.
+/// Boxed, so that the gRPC client is compiled here once, and not again in each crate that calls
+/// this.
 #[inline(never)]
 pub(crate) fn to_leader<'a>(
     requests: &'a Requests,

@@ -192,7 +192,7 @@ pub(crate) fn clock_ahead(peer: NodeId) -> Gauge {
     metrics::gauge!("raft_peer_clock_ahead_seconds", "peer" => peer.get().to_string())
 }
 
-/// Refused connections: from strangers, and from nodes that claim a wrong identity.
+/// Refused connections: from non-members, and from nodes that claim a wrong identity.
 pub(crate) fn refused_peers() -> Counter {
     metrics::counter!("raft_peers_refused_total")
 }

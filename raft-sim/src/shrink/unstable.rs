@@ -10,30 +10,33 @@ use crate::simulation::{Plan, Report, Watch};
 /// How many common lines are shown before the point where two runs diverge.
 const COMMON_LINES: usize = 5;
 
-/// Runs of one plan with different endings.
+/// Nondeterminism: runs of one plan with different endings.
+#[doc(alias = "nondeterminism")]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Unstable {
     /// The seed of the runs.
     pub seed: u64,
     /// How some runs ended, in order; `None` is a run that did not fail.
     pub endings: Vec<Option<Broken>>,
-    /// Where the stories of two more runs diverge, if they do.
+    /// Divergence of the traces of two more runs, if there is one.
+    #[doc(alias = "divergence")]
     pub parting: Option<Parting>,
 }
 
-/// The point where two stories diverge.
+/// Divergence: the point where two traces begin to differ.
+#[doc(alias = "divergence")]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Parting {
     /// The last common lines.
     pub common: Vec<String>,
-    /// The next line of the first story, unless it ends here.
+    /// The next line of the first trace, unless it ends here.
     pub one: Option<String>,
-    /// The next line of the second story, unless it ends here.
+    /// The next line of the second trace, unless it ends here.
     pub other: Option<String>,
 }
 
 impl Unstable {
-    /// Runs the plan twice more, to find where its stories diverge.
+    /// Runs the plan twice more, to find where its traces diverge.
     pub(super) fn new<R>(run: &R, plan: &Plan, endings: Vec<Option<Broken>>) -> Self
     where
         R: Fn(&Plan, Watch) -> Report,

@@ -1,5 +1,5 @@
-//! The agenda: future events in the order of time, each with its own seed, so that no draw disturbs
-//! another.
+//! The event queue: future events in the order of time, each with its own seed, so that no draw
+//! disturbs another.
 //!
 //! The seed of an event is drawn from the event that planned it, so a run is a tree of causes.
 //! Without one fault, all events that do not follow from that fault draw the same numbers as

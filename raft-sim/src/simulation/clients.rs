@@ -28,9 +28,11 @@ pub struct ClientOptions {
     pub count: u64,
     /// Whether there are ten times as many clients as the cluster can serve.
     pub flood: bool,
-    /// How long a client waits for an answer.
+    /// Request timeout: how long a client waits for an answer.
+    #[doc(alias = "timeout")]
     pub patience: Duration,
-    /// How many nodes a client tries for one operation.
+    /// Attempts: how many nodes a client tries for one operation.
+    #[doc(alias = "attempts")]
     pub tries: u32,
     /// The longest delay between the commit of an entry and its application.
     pub apply_max: Duration,

@@ -1,4 +1,4 @@
-//! The rules of `raft-core` for admission, addresses and founding, between simulated nodes. A
+//! The rules of `raft-core` for admission, addresses and bootstrap, between simulated nodes. A
 //! refused node cannot send anything to the node that refused it. The handshake of `raft-grpc`,
 //! which applies these rules, does not run here but in `raft-testkit`.
 //!
@@ -16,10 +16,10 @@ use crate::kinds::Kind;
 use crate::machine::Workload;
 use crate::storage::Storage;
 
-/// How long founders wait for each other, in election timeouts.
+/// Bootstrap timeout: how long initial members wait for each other, in election timeouts.
 const FOUNDING: u32 = 2;
-/// The same for nodes that found a cluster beside an existing one, because an operator forgot to
-/// let them join. It is longer than anything that could keep them from finding that cluster.
+/// Bootstrap timeout of a node that was started without `join` beside a live cluster. It is longer
+/// than anything that could keep the node from finding that cluster.
 const FOUNDING_BESIDE: u32 = 10_000;
 
 /// A node's side of its connections.
@@ -29,7 +29,7 @@ pub(super) struct Door {
     founding: Founding,
     /// The connected nodes, each with its life and its directory.
     callers: BTreeMap<NodeId, (u64, Option<DirectoryId>)>,
-    /// The nodes that have reported that they found the cluster, too.
+    /// The nodes that have reported that they bootstrap the cluster, too.
     founders: BTreeSet<NodeId>,
     /// How often in a row each node was not found.
     failures: BTreeMap<NodeId, usize>,
@@ -39,7 +39,7 @@ pub(super) struct Door {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Site {
     pub(super) address: String,
-    /// Whether it is configured to found a cluster beside one that exists.
+    /// Whether it is configured to bootstrap a cluster beside one that exists.
     pub(super) founds_beside: bool,
     /// Its file of addresses.
     pub(super) remembered: BTreeMap<NodeId, Contact>,
@@ -63,7 +63,7 @@ impl<W: Workload> Simulation<W> {
         ids.into_iter().for_each(|id| self.open_door(id));
     }
 
-    /// Gives a node that has started a new door, and lets it call the others.
+    /// Gives a node that has started a new endpoint, and lets it connect to the others.
     pub(super) fn open_door(&mut self, id: NodeId) {
         let (restored, life) = {
             let member = &self.cluster.members[&id];
@@ -276,7 +276,7 @@ impl<W: Workload> Simulation<W> {
         }
     }
 
-    /// Makes a founder wait for the others before it campaigns.
+    /// Makes an initial member wait for the others at bootstrap, before it campaigns.
     fn found(&mut self, id: NodeId, members: &Membership) {
         let now = self.cluster.clock(id);
         let from = if self.doors[&id].admission.is_founder() {
@@ -326,7 +326,7 @@ impl<W: Workload> Simulation<W> {
         early.into_iter().fold(target, |target, id| target.with_learner(id).unwrap_or(target))
     }
 
-    /// Stops a founder that has learnt of an existing cluster.
+    /// Stops a node that was to bootstrap a cluster, and has learnt of an existing one.
     fn end_founder(&mut self, id: NodeId) {
         let needed = self.open_configurations().iter().all(|open| open.is_voter(id));
         assert!(!needed, "{id} is a voter, and told to stop because it founds no cluster");
@@ -358,7 +358,7 @@ impl<W: Workload> Simulation<W> {
         }
     }
 
-    /// Starts new nodes that should join, but with lists of peers that make them founders: so many
+    /// Starts new nodes that should join, but with lists of peers that make them bootstrap: so many
     /// that they have a majority of their own.
     pub(super) fn found_beside(&mut self) {
         let Some(leader) = self.leader() else { return };

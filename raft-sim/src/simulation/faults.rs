@@ -1,4 +1,4 @@
-//! Faults of nodes: pauses, restart storms, wrong timers and clocks, and curses on new leaders.
+//! Faults of nodes: pauses, restart storms, wrong timers and clocks, and attacks on new leaders.
 //! Faults of the network are in `network.rs`.
 
 use std::collections::{BTreeMap, VecDeque};
@@ -11,7 +11,7 @@ use super::{Happening, Simulation};
 use crate::kinds::Kind;
 use crate::machine::Workload;
 
-/// The kinds of faults for `fault`. Each seed chooses some of them.
+/// The kinds of faults for `inject_fault`. Each seed chooses some of them.
 pub(super) const FAULTS: &[Kind] = &[
     Kind::Pause,
     Kind::TimerBurst,

@@ -1,5 +1,5 @@
-//! The events on the agenda, their handlers, and their names in a story. The last line of a failed
-//! run names its event.
+//! The events of a simulation, their handlers, and their names in a trace. The last line of a
+//! failed run names its event.
 
 use std::fmt;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use super::network::Flapping;
 use super::traffic::Traffic;
 use crate::machine::Workload;
 
-/// An event on the agenda.
+/// An event in the queue.
 #[derive(Clone, Debug)]
 pub(super) enum Happening {
     Deliver(Envelope),

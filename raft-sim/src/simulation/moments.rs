@@ -1,5 +1,5 @@
-//! The moments at which a crash, a pause or a lost message does most harm. Each seed chooses some
-//! of them, and the probability of a fault.
+//! Fault points: the moments at which a crash, a pause or a lost message does most harm. Each seed
+//! chooses some of them, and the probability of a fault.
 
 use std::time::Duration;
 

@@ -21,7 +21,8 @@ pub struct Options {
     pub loss: f64,
     /// The probability that a message arrives twice, 0 to 1.
     pub duplication: f64,
-    /// The longest delay of a message.
+    /// Network jitter: the longest delay of a message. Each message draws its own.
+    #[doc(alias("jitter", "latency"))]
     pub delay_max: Duration,
     /// The longest delay of a disk operation.
     pub sync_max: Duration,
@@ -39,8 +40,9 @@ pub struct Options {
     pub unapplied_bytes_max: u64,
     /// The probability that a node is polled only after more input has queued up.
     pub lazy_poll: f64,
-    /// The probability that a new leader is cut off or killed within moments. This makes the
-    /// histories of Figures 7 and 8 common.
+    /// Attack on new leaders: the probability that one is partitioned or crashed within moments.
+    /// This makes the histories of Figures 7 and 8 common.
+    #[doc(alias = "attack_new_leader")]
     pub curse: f64,
     /// The approximate interval between the operations of operators.
     pub operator_interval: Duration,
@@ -73,14 +75,16 @@ pub struct Options {
     pub waiting_reads_max: usize,
     /// The kinds of faults in this run, besides crashes.
     pub faults: Vec<Kind>,
-    /// The moments at which faults are likely.
+    /// Fault points: the moments at which faults are likely.
+    #[doc(alias = "fault_points")]
     pub moments: Vec<Moment>,
-    /// The probability of a fault at such a moment, 0 to 1.
+    /// Fault injection probability at a fault point, 0 to 1.
+    #[doc(alias = "fault_probability")]
     pub strike: f64,
     /// The probability that a message is held back for seconds.
     pub late: f64,
-    /// The approximate interval between messages from strangers: senders that no node should
-    /// accept.
+    /// Invalid messages, such as those of non-members: the approximate interval between them.
+    #[doc(alias = "invalid_message_interval")]
     pub stranger_interval: Duration,
     /// The probability that an operator begins a plan of many steps.
     pub churn: f64,
@@ -256,7 +260,7 @@ impl Options {
     }
 }
 
-/// The first lines of a story.
+/// The first lines of a trace.
 impl fmt::Display for Options {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let percent = |chance: f64| format!("{:.1} %", chance * 100.0);

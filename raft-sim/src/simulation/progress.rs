@@ -1,4 +1,4 @@
-//! The second phase of a run: the healthy nodes must make progress.
+//! Liveness, the second phase of a run: the healthy nodes must make progress.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -50,7 +50,9 @@ macro_rules! counters {
 }
 
 counters! {
-/// The statistics of a run, or of many.
+/// The statistics of a run, or of many. In the names of the counters, a *cut* is a snapshot that
+/// was taken, a *fate* is an outcome, and *reborn* is a changed disk epoch.
+#[doc(alias = "statistics")]
 Report {
     /// Things that happened: messages that arrived, timers, syncs, faults, clients' turns.
     events,
@@ -240,7 +242,8 @@ impl Report {
 }
 
 counters! {
-/// The counts of disk faults, and of their effects on logs.
+/// The counts of disk faults, and of their effects on logs. A *limping* node is degraded: its
+/// voting is restricted until it is repaired. A *mark* is a sync marker, and *room* is free space.
 Disks {
     /// Disks on which something rotted.
     disks_damaged,

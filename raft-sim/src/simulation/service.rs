@@ -220,7 +220,7 @@ impl<W: Workload> Simulation<W> {
         self.service(id).proposals.insert(position, caller);
     }
 
-    /// An overloaded leader must refuse proposals instead of collecting them.
+    /// Checks backpressure: an overloaded leader must refuse proposals instead of collecting them.
     fn check_uncommitted(&self, id: NodeId, first: LogIndex) {
         let node = self.cluster.node(id);
         let status = node.status();

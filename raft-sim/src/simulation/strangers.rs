@@ -3,7 +3,7 @@
 //!
 //! The simulation never forges a message that a member could have sent: such a forgery breaks any
 //! Raft. An unknown sender sends no message that only a leader may send, unless it is nonsense;
-//! `doors.rs` keeps such senders out.
+//! `connections.rs` keeps such senders out.
 
 use std::time::Duration;
 

@@ -9,7 +9,8 @@ use raft_core::{Instant, NodeId};
 
 use crate::digest::Digest;
 
-/// Receives the lines of a run.
+/// Trace listener: receives the lines of a run.
+#[doc(alias = "trace")]
 pub type Listener = Box<dyn FnMut(String)>;
 
 /// The digest of all events, and their lines.

@@ -1,5 +1,5 @@
-//! The shipping log over a simulated disk. It works like `raft_wal::Wal` and a node's driver, but
-//! one step at a time: the disk does nothing unless the simulation calls it.
+//! The production write-ahead log (WAL) over a simulated disk. It works like `raft_wal::Wal` and a
+//! node's driver, but one step at a time: the disk does nothing unless the simulation calls it.
 //!
 //! A [`Durable`] mirrors the durable data. It changes when a sync has returned, and every start is
 //! compared with it.
@@ -73,13 +73,15 @@ pub struct Store {
     newest_segment: u64,
     /// How many starts have found all the data.
     starts: u64,
-    /// The report of the last start.
+    /// Recovery report of the last start.
+    #[doc(alias = "recovery_report")]
     pub found: RecoveryReport,
     /// The counts of what happened to this store.
     pub tally: Tally,
 }
 
-/// Counts of what happened to a store, besides those of its disk.
+/// Statistics of a store, besides those of its disk.
+#[doc(alias = "statistics")]
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Tally {
     /// Batches made durable.
@@ -98,7 +100,7 @@ pub struct Tally {
     pub rewritten: u64,
     /// Requests to write a segment again that were refused because the log had changed meanwhile.
     pub rewrites_refused: u64,
-    /// Marks written after the end of an idle log.
+    /// Sync markers written after the end of an idle log.
     pub marks: u64,
 }
 
@@ -122,7 +124,7 @@ enum Unsure {
 pub enum Progress {
     /// Some of the data is durable.
     Done,
-    /// All of it must wait for room on the disk.
+    /// All of it must wait for free space on the disk.
     NoSpace,
 }
 
@@ -177,7 +179,9 @@ impl Store {
         matches!(self.queue.front(), Some(Job::Write(write)) if write.snapshot().is_some())
     }
 
-    /// Whether something was damaged that may be needed, and no start has read it since.
+    /// Undetected damage: whether something was damaged that may be needed, and no start has read
+    /// it since.
+    #[doc(alias = "has_undetected_damage")]
     pub fn is_suspect(&self) -> bool {
         self.suspect
     }
@@ -187,12 +191,14 @@ impl Store {
         self.suspect || self.harmless.unseen
     }
 
-    /// Whether the error comes from unreadable data. Then no start will succeed.
+    /// Permanent failure: whether the error comes from unreadable data. Then no start will succeed.
+    #[doc(alias = "is_permanent")]
     pub fn fails_for_good(&self, error: &OpenError) -> bool {
         self.unreadable && matches!(error, OpenError::Io { doing: "read", .. })
     }
 
-    /// How many operations have failed because of an injected fault or a full disk.
+    /// Fault count: how many operations have failed because of an injected fault or a full disk.
+    #[doc(alias = "fault_count")]
     pub fn faults_met(&self) -> u64 {
         let stats = self.sim.stats();
         stats.read_errors
@@ -326,7 +332,7 @@ impl Store {
         Ok(Progress::Done)
     }
 
-    /// Prepares the log's next segment, beside the log.
+    /// Preallocates the log's next segment, as a background thread would.
     fn prepare_spare(&mut self) {
         let Some(log) = &mut self.log else { return };
         match self.spare.take().map(SpareJob::run) {
@@ -336,7 +342,8 @@ impl Store {
         }
     }
 
-    /// Writes a mark after the end of the log, which was idle for a while.
+    /// Writes a sync marker after the end of the log, which was idle for a while.
+    #[doc(alias = "sync marker")]
     pub fn mark(&mut self) -> Result<(), WalError> {
         self.tally.marks += 1;
         let marked = self.log().mark();
@@ -361,7 +368,8 @@ impl Store {
         if self.is_cut_off() { outcome.and(Err(WalError::Poisoned)) } else { outcome }
     }
 
-    /// Whether the power has failed in this life.
+    /// Power loss: whether the power has failed in this boot.
+    #[doc(alias = "power loss")]
     pub fn is_cut_off(&self) -> bool {
         self.sim.stats().operations_cut > self.cuts_seen
     }

@@ -1,4 +1,4 @@
-//! One node of a simulated cluster, through all its lives.
+//! One node of a simulated cluster, through all its boots.
 
 use std::cell::{OnceCell, RefCell};
 use std::fmt;

@@ -1,4 +1,4 @@
-//! The check of a cluster: every replica equals a reference to which nothing has happened.
+//! The divergence check: every replica equals a reference state machine that has had no faults.
 
 use std::fmt::Debug;
 use std::sync::Arc;
@@ -19,14 +19,15 @@ pub(super) struct Sample<T> {
 }
 
 impl<S: StateMachine> SimCluster<S> {
-    /// Checks that every member runs, has every acknowledged command, and agrees with the
-    /// *reference*: a new state machine that applies the committed commands, one in each batch,
-    /// without snapshot or crash. All responses so far must equal those of the reference.
+    /// Divergence check: asserts that every member runs, has every acknowledged command, and agrees
+    /// with the *reference*: a new state machine that applies the committed commands, one in each
+    /// batch, without snapshot or crash. All responses so far must equal those of the reference.
     ///
     /// `view` returns what is compared of the states: all that commands change, and nothing else.
     ///
     /// # Panics
     /// If the check fails, or a member answers no linearizable read within a minute.
+    #[doc(alias("assert_no_divergence", "oracle"))]
     pub async fn assert_agreement<T: PartialEq + Debug + 'static>(&self, view: fn(&S) -> T) {
         let samples = self.fresh_samples(view).await;
         self.compare(samples, view);
@@ -70,7 +71,8 @@ impl<S: StateMachine> SimCluster<S> {
         Some(Sample { id, time: self.world.now(), applied, view })
     }
 
-    /// Lets a reference pass through the positions of the samples.
+    /// Replays the committed commands on a reference, and compares it with each sample at that
+    /// position.
     pub(super) fn compare<T: PartialEq + Debug>(
         &self,
         mut samples: Vec<Sample<T>>,

@@ -51,7 +51,7 @@ impl<S: StateMachine> Client<'_, S> {
         answer.unwrap_or(Err(Unknown::Timeout.into()))
     }
 
-    /// Answers a question about the state.
+    /// Runs a query on the state.
     ///
     /// # Errors
     /// As [`SimCluster::query`].
@@ -71,16 +71,18 @@ impl<S: StateMachine> Client<'_, S> {
 }
 
 impl<S: StateMachine> SimCluster<S> {
-    /// Lets four clients run `session` again and again for this time, while nodes lose their power,
-    /// are killed, paused and cut off, disks and state machines are slow, and perhaps a member is
-    /// replaced. Then [heals](Self::heal) the cluster and [checks](Self::assert_agreement) it,
-    /// also with the states that the nodes had between the faults.
+    /// Random fault injection: lets four clients run `session` again and again for this time, while
+    /// nodes lose their power, are killed, paused and cut off, disks and state machines are slow,
+    /// and perhaps a member is replaced. Then [heals](Self::heal) the cluster and
+    /// [checks](Self::assert_agreement) it, also with the states that the nodes had between the
+    /// faults.
     ///
     /// A session may assert what it expects of its answers. At the end, those in progress are
     /// dropped.
     ///
     /// # Panics
     /// If the check fails, a node stops with an error, or no command was acknowledged.
+    #[doc(alias("fault_injection", "nemesis", "chaos"))]
     pub async fn run_with_faults<T: PartialEq + Debug + 'static>(
         &self,
         time: Duration,
@@ -165,7 +167,7 @@ impl<S: StateMachine> SimCluster<S> {
         }
     }
 
-    /// In every other run.
+    /// Replaces a random member, in half of all runs.
     async fn replace_member(&self, within: Duration) {
         if self.random(0..2) == 0 {
             self.sleep_ms(0..within.as_millis() as u64 / 2 + 1).await;

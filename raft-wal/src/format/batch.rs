@@ -3,7 +3,7 @@
 //! A batch has a plain header, the scrambled records with padding to whole sectors, and a plain
 //! trailer. The trailer ends with the chain value, which is also the checksum of the whole batch.
 //!
-//! Header and trailer both contain the [`Outcome`], each with its own checksum. So the vote and the
+//! Header and trailer both contain the end state, each with its own checksum. So the vote and the
 //! last entry are known as long as one of the two is readable, whatever happens to the records.
 
 use bytes::Bytes;

@@ -48,14 +48,13 @@ pub(crate) struct SegmentHeader {
     pub(crate) version: u32,
     /// The random number of this segment: bytes written for any other segment are not valid here.
     pub(crate) salt: u64,
-    /// The random number of the directory.
+    /// The directory id.
     pub(crate) directory: u128,
     /// The number of the segment; each new segment of a directory has a greater one.
     pub(crate) id: u64,
     /// The length of the file, in whole blocks. It shows whether the file was truncated.
     pub(crate) file_bytes: u64,
-    /// The segment replaces all segments with numbers from this one up to its own. This is less
-    /// than its own number if the segment is a copy of a tail.
+    /// Lowest segment id that this one supersedes: its own, unless it rewrites older segments.
     pub(crate) first_id: u64,
     /// The end of the previous segment; `None` for the first one of a directory.
     pub(crate) previous: Option<Link>,
@@ -63,16 +62,16 @@ pub(crate) struct SegmentHeader {
     pub(crate) hard_state: HardState,
     /// The last entry before the segment, and the members at that point.
     pub(crate) base: LogBase,
-    /// The record of repairs of the log.
+    /// What earlier repairs of the log lost.
     pub(crate) repairs: Repairs,
 }
 
 /// The record of losses in this log. Every later segment keeps it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Repairs {
-    /// The number of repairs that lost something.
+    /// The disk epoch: each repair that loses entries raises it.
     pub(crate) incarnation: Incarnation,
-    /// The last entry that one of them lost and that may have been acknowledged.
+    /// The last entry that a repair lost and that may have been acknowledged.
     pub(crate) lost: LogPosition,
 }
 

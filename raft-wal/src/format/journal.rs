@@ -38,7 +38,7 @@ pub(crate) struct JournalHeader {
     pub(crate) generation: u64,
     /// A random number: bytes of an earlier generation are not valid in this one.
     pub(crate) salt: u64,
-    /// The random number of the directory.
+    /// The directory id.
     pub(crate) directory: u128,
     /// The end of the batches of the previous generation, in its half; 0 if that generation is
     /// obsolete.
@@ -102,7 +102,7 @@ fn header_crc(copy: &[u8]) -> u32 {
 pub(crate) enum JournalRecord<'a> {
     /// These bytes are durable at this offset.
     Written { file: &'a str, offset: u64, bytes: &'a [u8] },
-    /// The file was synced itself: all earlier records about it are obsolete.
+    /// Checkpoint: the file itself was synced, so all earlier records about it are obsolete.
     Settled { file: &'a str },
 }
 

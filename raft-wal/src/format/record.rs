@@ -44,7 +44,8 @@ pub enum Record {
     Entry(Entry),
     /// Ends the segment. The segment with this number follows, and is durable.
     Seal(u64),
-    /// A snapshot replaced the whole log, which continues after this base.
+    /// Snapshot install: a snapshot replaced the whole log, which continues after this base.
+    #[doc(alias = "snapshot install")]
     Reset(LogBase),
     /// The log up to this base is not needed, as soon as there are enough snapshots.
     Compacted(LogBase),
@@ -322,7 +323,7 @@ fn interpret(header: &[u8], payload: Bytes) -> Option<Record> {
     }
 }
 
-/// The length of a directory's random number.
+/// The length of a directory id.
 const DIRECTORY_BYTES: usize = 16;
 
 pub(crate) fn membership_bytes(membership: &Membership) -> usize {
@@ -331,7 +332,7 @@ pub(crate) fn membership_bytes(membership: &Membership) -> usize {
     16 + 8 * lists.iter().map(|list| list.len()).sum::<usize>() + DIRECTORY_BYTES * names
 }
 
-/// Whether the membership names any directories.
+/// Whether the membership has any directory ids.
 fn is_named(membership: &Membership) -> bool {
     let mut nodes = membership.nodes();
     membership.cluster().is_some() || nodes.any(|id| membership.directory(id).is_some())

@@ -68,7 +68,7 @@ impl<'a> Walker<'a> {
         self.chain
     }
 
-    /// Whether everything from here on is as the preparation of the segment left it.
+    /// Whether everything from here on is still the zeros of preallocation.
     pub(crate) fn nothing_follows(&self) -> bool {
         is_unwritten(&self.bytes[self.at..])
     }
@@ -106,7 +106,7 @@ impl<'a> Walker<'a> {
         }
     }
 
-    /// Decides about a missing header: its sector was never written.
+    /// Classifies a header sector of zeros: a clean end, a torn write or corruption.
     fn judge_missing_header(&self) -> End {
         if self.nothing_follows() {
             return End::Clean;
@@ -117,7 +117,7 @@ impl<'a> Walker<'a> {
         }
     }
 
-    /// Decides about a batch with a valid header and a bad rest.
+    /// Classifies a batch with a valid header and a bad body: a torn write or corruption.
     fn judge_bad_body(&self, header: &BatchHeader, bytes: &[u8]) -> End {
         let diagnosis = header.records(bytes).err();
         let diagnosis = diagnosis.unwrap_or_else(|| "its padding or trailer changed".to_owned());
@@ -165,8 +165,7 @@ impl<'a> Walker<'a> {
         is_unwritten(&self.bytes[told..]).then_some(outcome)
     }
 
-    /// The members in the last change of them after the damage, as far as batches are readable
-    /// there.
+    /// Salvages the last membership change after the damage, as far as batches are readable there.
     pub(crate) fn surviving_members(&self) -> Option<Membership> {
         let (mut at, mut members) = (self.at, None);
         while let Some(rest) = self.bytes.get(at..).filter(|rest| rest.len() >= SECTOR_BYTES) {
@@ -184,8 +183,7 @@ impl<'a> Walker<'a> {
         members
     }
 
-    /// The successor in the seal, if the seal is still readable although a batch before it is
-    /// damaged.
+    /// Salvages the successor's id from the seal, if that is readable after the damage.
     pub(crate) fn surviving_seal(&self) -> Option<u64> {
         let rest = &self.bytes[self.at..];
         rest.chunks_exact(SECTOR_BYTES).enumerate().find_map(|(n, sector)| {

@@ -19,8 +19,9 @@ pub struct Inspection {
     pub members: Option<Membership>,
     /// All files, in the order of their names.
     pub files: Vec<FileSummary>,
-    /// Every damaged place, whether needed or not. Without damaged copies of headers and of the
-    /// identity, because the other copy replaces them.
+    /// All corruption, also in data that is no longer needed. A damaged copy of a header or of the
+    /// identity is not listed, because the other copy replaces it.
+    #[doc(alias = "corruption")]
     pub damages: Vec<Damage>,
     /// The outcome that recovery would have.
     pub start: Start,
@@ -32,8 +33,9 @@ pub struct Inspection {
 pub struct IdentitySummary {
     /// The owner of the log.
     pub identity: Identity,
-    /// Whether the log was ever opened completely. From then on, a log without segments has lost
-    /// them.
+    /// Initialized: whether the log was ever opened completely. From then on, a log without
+    /// segments has lost them.
+    #[doc(alias = "initialized")]
     pub established: bool,
     /// Whether both copies are intact.
     pub intact: bool,
@@ -41,13 +43,14 @@ pub struct IdentitySummary {
     pub format_version: u32,
 }
 
-/// The description in a snapshot file.
+/// Snapshot metadata, as read from the header and footer of its file.
+#[doc(alias = "snapshot metadata")]
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct DescribedSnapshot {
     /// The name of the file.
     pub name: String,
-    /// The description, or its damage.
+    /// The metadata, or the damage.
     pub content: Result<Snapshot, String>,
 }
 
@@ -61,7 +64,8 @@ pub struct FileSummary {
     pub bytes: Option<u64>,
     /// The kind of the file.
     pub kind: FileKind,
-    /// The action that recovery would take on it.
+    /// Planned action: what recovery would do with the file.
+    #[doc(alias = "action")]
     pub fate: Fate,
 }
 
@@ -75,13 +79,15 @@ pub enum FileKind {
     Identity(Result<(), String>),
     /// A part of the log.
     Segment(SegmentSummary),
-    /// A part of the log that is obsolete, because a newer segment has a copy of it.
+    /// A superseded segment: a newer one has a copy of it.
+    #[doc(alias = "superseded")]
     Replaced,
-    /// A snapshot of the state machine: its description, or its damage.
+    /// A snapshot of the state machine: its metadata, or its damage.
     Snapshot(Result<Snapshot, String>),
     /// A temporary file of an interrupted run.
     Temporary,
-    /// A damaged file that an earlier start renamed.
+    /// A quarantined file: an earlier recovery found it unusable, and renamed it.
+    #[doc(alias = "quarantined")]
     PutAside,
     /// A file that could not be read, or whose kind is unclear.
     Unreadable(String),
@@ -89,25 +95,31 @@ pub enum FileKind {
     Foreign,
 }
 
-/// The action that recovery would take on a file.
+/// Planned action: what recovery would do with a file.
+#[doc(alias = "RecoveryAction")]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Fate {
-    /// The file stays as it is.
+    /// Kept: the file stays as it is.
+    #[doc(alias = "keep")]
     Stays,
-    /// The start writes its valid part again, into a segment that replaces it.
+    /// Rewritten: recovery copies its valid part into a segment that replaces it.
+    #[doc(alias = "rewrite")]
     WrittenAgain,
     /// The start removes the file, because it is obsolete.
     Removed,
-    /// The start renames the file to end with `.broken`.
+    /// Quarantined: recovery renames the file to end with `.broken`.
+    #[doc(alias = "quarantine")]
     PutAside,
 }
 
-/// The outcome that recovery would have.
+/// Predicted recovery outcome: what a start on this directory would do.
+#[doc(alias = "RecoveryOutcome")]
 #[derive(Debug)]
 #[non_exhaustive]
 pub enum Start {
-    /// There is no log: the start creates one.
+    /// Create: there is no log, so the start creates one.
+    #[doc(alias = "create")]
     Begin,
     /// The start opens the log.
     Open(Box<Opening>),
@@ -116,15 +128,18 @@ pub enum Start {
     Refuse(OpenError),
 }
 
-/// How a start would open the log.
+/// Recovery plan: the state with which a start would open the log.
+#[doc(alias = "RecoveryPlan")]
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Opening {
-    /// The report of the start, which includes whether the node would be limping.
+    /// The recovery report, which includes whether the node would be
+    /// [degraded](RecoveryReport::limping).
     pub report: RecoveryReport,
     /// The vote.
     pub hard_state: HardState,
-    /// The incarnation that the node would report.
+    /// Disk epoch that the node would report.
+    #[doc(alias = "disk epoch")]
     pub incarnation: Incarnation,
     /// The last entry that may have been acknowledged and was lost, now or in an earlier repair;
     /// `0@0` if none was.
@@ -135,7 +150,9 @@ pub struct Opening {
     pub last: LogPosition,
     /// The snapshot from which the state machine would be restored.
     pub snapshot: Option<Snapshot>,
-    /// Whether the log would begin again after the snapshot, because that replaces all segments.
+    /// Reset to the snapshot: whether the log would begin again after it, because it replaces all
+    /// segments.
+    #[doc(alias = "reset to snapshot")]
     pub begins_behind_snapshot: bool,
 }
 
@@ -183,8 +200,9 @@ impl Inspection {
         self.files.iter().filter_map(damage).filter(|damage| !known.contains(damage)).collect()
     }
 
-    /// Whether everything is there and undamaged. A torn end is sound: it is the result of a power
-    /// cut, and nothing in it was acknowledged.
+    /// Intact: whether nothing is missing or damaged. A torn tail counts as intact: it is the
+    /// result of a power cut, and nothing in it was acknowledged.
+    #[doc(alias("is_intact", "is_valid"))]
     #[must_use]
     pub fn is_sound(&self) -> bool {
         let copies_damaged = self.files.iter().any(|file| match &file.kind {

@@ -22,8 +22,7 @@ pub struct SegmentSummary {
     pub name: String,
     /// Its number; a newer segment has a greater one.
     pub id: u64,
-    /// The segment replaces all segments with numbers from this one on. This is less than its own
-    /// number if it is a copy of others.
+    /// Lowest segment id that this one supersedes: its own, unless it rewrites older segments.
     pub first_id: u64,
     /// How many of the two copies of its header are intact. With none, nothing else is known.
     pub header_copies: u8,
@@ -31,15 +30,18 @@ pub struct SegmentSummary {
     pub base: LogPosition,
     /// The vote at its start.
     pub hard_state: HardState,
-    /// The incarnation of the node.
+    /// Disk epoch of the node.
+    #[doc(alias = "disk epoch")]
     pub incarnation: Incarnation,
     /// The last entry that an earlier repair lost; `0@0` if none did.
     pub lost: LogPosition,
     /// The segment before it; `None` for the first.
     pub previous: Option<u64>,
-    /// The next segment according to its seal. The segment that was written last has no seal.
+    /// Successor: the id of the next segment according to the seal. The segment that was written
+    /// last has no seal.
+    #[doc(alias = "successor")]
     pub sealed_for: Option<u64>,
-    /// Batches with records, up to the end or the damage, without seals and marks.
+    /// Batches with records, up to the end or the damage, without seals and sync markers.
     pub batches: u64,
     /// The records in them.
     pub records: u64,
@@ -49,7 +51,8 @@ pub struct SegmentSummary {
     pub last: LogPosition,
     /// The offset where its data end, in bytes.
     pub data_end: u64,
-    /// Whether nothing was ever written after its header.
+    /// Empty: whether nothing was ever written after its header.
+    #[doc(alias = "empty")]
     pub untouched: bool,
     /// Bytes of a torn write at its end; 0 if the end is clean. None of it was acknowledged.
     pub torn_bytes: u64,
@@ -145,7 +148,8 @@ pub struct Segments<'a> {
 }
 
 impl Segments<'_> {
-    /// The skipped segments, of which a newer segment has a copy.
+    /// Superseded segments, which the iterator skips because a newer segment has a copy of them.
+    #[doc(alias = "superseded")]
     #[must_use]
     pub fn replaced(&self) -> &[String] {
         &self.replaced
@@ -167,7 +171,7 @@ impl Iterator for Segments<'_> {
     }
 }
 
-/// The directory in the header of a segment.
+/// The directory id in the header of a segment.
 pub(super) fn directory_of(disk: &ReadOnly, name: &str) -> Option<u128> {
     let (bytes, _) = NamedFile::read(disk, name, HEADER_BYTES_LOOKED_AT).ok()?;
     SegmentHeader::decode(&bytes).ok().map(|(header, _)| header.directory)

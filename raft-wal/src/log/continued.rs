@@ -1,4 +1,4 @@
-//! The log that recovery has found, to be continued.
+//! The recovered log, which [`Log`](super::Log) resumes.
 
 use raft_core::GroupId;
 
@@ -11,7 +11,7 @@ use crate::state::LogState;
 pub(crate) struct Tail {
     /// The header of its segment, with the number of the segment that replaces it.
     pub(crate) header: SegmentHeader,
-    /// The batches after the header, without seals and marks.
+    /// The batches after the header, without seals and sync markers.
     pub(crate) batches: Vec<TailBatch>,
 }
 
@@ -32,7 +32,7 @@ pub(crate) struct Sealed {
     pub(crate) is_beginning: bool,
 }
 
-/// The log to continue.
+/// The recovered log.
 pub(crate) struct Continued {
     /// The state at the end of the log.
     pub(crate) state: LogState,

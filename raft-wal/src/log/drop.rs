@@ -11,9 +11,9 @@ use crate::format::header::SegmentHeader;
 use crate::format::record::base_bytes;
 
 impl Log {
-    /// Records that the log up to `base` is no longer needed
-    /// ([`Output::compacted`](raft_core::Output)), and removes the segments that neither the node
-    /// needs nor the older of the two snapshots, which replaces the newer one if that turns out
+    /// Log compaction: records that the log up to `base` is no longer needed
+    /// ([`Output::compacted`](raft_core::Output)), and removes obsolete segments. It keeps those
+    /// that the older of the two snapshots needs, which is the fallback if the newer one is
     /// damaged.
     ///
     /// # Errors

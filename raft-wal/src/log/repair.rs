@@ -1,5 +1,5 @@
-//! Repair of damage at rest: chooses the next file to check, handles the findings, and writes a
-//! part of the log again.
+//! Repair of corruption at rest: chooses the next file to scrub, handles the result, and rewrites a
+//! part of the log.
 
 use std::sync::Arc;
 
@@ -16,8 +16,8 @@ use crate::scrub::{ScrubJob, Scrubbed, Target};
 use crate::state::LogState;
 
 impl Log {
-    /// The next job to check old data for damage: each sealed segment and each snapshot in turn.
-    /// `None` if there are none.
+    /// The next scrub, which checks old data for corruption: each sealed segment and each snapshot
+    /// in turn. `None` if there are none.
     pub fn next_scrub(&mut self) -> Option<ScrubJob> {
         let target = match self.snapshots.damaged() {
             Some(snapshot) => Target::Snapshot(snapshot),
@@ -46,6 +46,7 @@ impl Log {
     ///
     /// # Errors
     /// If the disk fails during the removal.
+    #[doc(alias = "on_scrub_result")]
     pub fn scrubbed(&mut self, scrubbed: &Scrubbed) -> Result<Repair, WalError> {
         let Some(damage) = &scrubbed.damage else { return Ok(Repair::None) };
         let id = match &scrubbed.target {

@@ -23,9 +23,9 @@ pub(super) struct Segment {
     pub(super) durable: u64,
     pub(super) sequence: u64,
     pub(super) chain: u32,
-    /// Whether the last batch is empty. Then the one before it is known to have been durable.
+    /// Whether the last batch is a sync marker, which proves the one before it durable.
     pub(super) marked: bool,
-    /// The last batches before `end`, which found no room yet, see [`Self::put_or_keep`].
+    /// The last batches before `end`, buffered for the next sync because the disk was full.
     pub(super) kept: Vec<u8>,
 }
 
@@ -54,8 +54,8 @@ impl Segment {
         self.chain = chain;
     }
 
-    /// Writes a finished batch to the end, but keeps it for the next sync if it finds no room. That
-    /// happens even inside a file, on a full copy-on-write file system (btrfs, ZFS). A part of the
+    /// Writes a finished batch to the end, or buffers it for the next sync if the disk is full.
+    /// That happens even inside a file, on a copy-on-write file system (btrfs, ZFS). A part of the
     /// batch may then be on disk. Recovery treats it as torn only if nothing but the rest of it
     /// follows, so no other batch may replace it.
     pub(super) fn put_or_keep(&mut self, batch: &[u8], chain: u32) -> Result<(), DiskError> {
@@ -137,8 +137,8 @@ pub(super) fn write_again(
     Ok((segment, header))
 }
 
-/// Turns a prepared segment into the one with this header, under its name. The content is durable,
-/// the name not yet. If there is no room, this removes the file, and nothing has changed.
+/// Turns a preallocated file into the segment with this header, under its name. The content is
+/// durable, the name not yet. If the disk is full, this removes the file, and nothing has changed.
 pub(super) fn begin_named(
     disk: &dyn Disk,
     spare: Spare,
@@ -158,7 +158,7 @@ pub(super) fn begin_named(
     })
 }
 
-/// Writes the header into a prepared segment, without a sync.
+/// Writes the header into a preallocated segment, without a sync.
 fn begin(spare: Spare, header: &SegmentHeader) -> Result<Segment, DiskError> {
     let Spare { file, bytes } = spare;
     file.write(&header.encode(), 0)?;

@@ -1,4 +1,4 @@
-//! The findings of recovery: segments, how they fit together, and snapshots.
+//! What recovery reads: segments, how they fit together, and snapshots.
 
 use std::ops::Range;
 
@@ -27,13 +27,13 @@ pub(crate) struct Findings<'a> {
     pub(super) replays: Vec<Option<Replay>>,
     /// All snapshot files, the newest first.
     pub(super) judged: Vec<JudgedSnapshot>,
-    /// Whole snapshots, the newest first.
+    /// Intact snapshots, the newest first.
     pub(super) snapshots: Vec<Snapshot>,
     /// Whether the newest snapshot file is intact.
     pub(super) newest_whole: bool,
     pub(super) obsolete: Vec<String>,
     pub(super) broken: Vec<String>,
-    /// Whether an earlier start was interrupted while it put files aside.
+    /// Whether an earlier start was interrupted while it quarantined files.
     pub(super) puts_aside_again: bool,
     pub(super) report: RecoveryReport,
 }

@@ -3,8 +3,8 @@
 //! The segments form *runs*, in which each continues the one before it without damage. If the last
 //! run reaches the end of the log, and also the beginning or a snapshot, the log is complete,
 //! whatever happened to earlier segments. Otherwise durable data is lost, and the node can only
-//! start *limping*: with the vote, with the undamaged entries, and with a mark of how far its log
-//! may have gone.
+//! start *degraded* (`limping`): with the vote, with the undamaged entries, and with a record of
+//! how far its log may have gone.
 
 use std::ops::Range;
 
@@ -31,7 +31,7 @@ use crate::snapshots::{SnapshotFiles, is_snapshot, snapshot_name};
 pub(crate) struct Plan {
     pub(crate) restored: Restored,
     pub(crate) log: Continued,
-    /// Whole snapshots, the newest last.
+    /// Intact snapshots, the newest last.
     pub(crate) held: Vec<Snapshot>,
     /// A snapshot that replaces files that are about to be renamed or removed. Its name may not be
     /// durable, after a failed sync of the directory.
@@ -41,9 +41,9 @@ pub(crate) struct Plan {
     pub(crate) may_stay: Option<Vec<String>>,
     /// Obsolete files, to be removed.
     pub(crate) obsolete: Vec<String>,
-    /// Damaged files, to be renamed.
+    /// Damaged files, to be quarantined.
     pub(crate) broken: Vec<String>,
-    /// Whether files that an earlier start has renamed stay beside them.
+    /// Whether files that an earlier start quarantined stay beside them.
     pub(crate) puts_aside_again: bool,
     /// The segment with the tail; one of the two lists above also contains it.
     pub(crate) rewritten: Option<String>,
@@ -192,8 +192,8 @@ impl Findings<'_> {
         if base == LogIndex(0) { Covering::Whole } else { Covering::Nothing }
     }
 
-    /// Plans to rename the newest snapshots, which are intact but do not belong to this log. The
-    /// next start must not use them, when the reason for the doubt is gone.
+    /// Plans to quarantine the newest snapshots, which are intact but do not belong to this log.
+    /// Otherwise the next start might use them, because the evidence against them is gone by then.
     fn pass_over(&mut self, count: usize) {
         for snapshot in self.snapshots.drain(..count) {
             self.report.snapshots_damaged += 1;
@@ -264,8 +264,9 @@ impl Findings<'_> {
         self.scans.last().map_or(1, |scan| scan.file.id.saturating_add(1))
     }
 
-    /// Marks segments outside of `kept` for removal. Damaged ones are renamed instead, and so are
-    /// intact ones with lost entries that no other node has. The `rewritten` segment loses nothing.
+    /// Marks segments outside of `kept` for removal. Damaged ones are quarantined instead, and so
+    /// are intact ones with lost entries that no other node has. The `rewritten` segment loses
+    /// nothing.
     fn mark_dropped(&mut self, kept: &Range<usize>, rewritten: Option<usize>) {
         let nobody_has_it = self.report.limping && self.is_sole_voter();
         for (n, scan) in self.scans.iter().enumerate() {
@@ -280,7 +281,7 @@ impl Findings<'_> {
     }
 
     /// Plans a repair, because durable data is lost. If other nodes have it, this one starts
-    /// limping, with the undamaged entries.
+    /// degraded, with the undamaged entries.
     fn repair(mut self, end: Outcome) -> Result<Plan, OpenError> {
         let snapshot = self.snapshots.first().cloned();
         let usable = |replay: &Replay| match &snapshot {
@@ -384,8 +385,8 @@ impl Findings<'_> {
         let goes_up_to = snapshot.as_ref().map_or(LogIndex(0), Snapshot::index);
         let forgotten = replay.forget_compacted(goes_up_to);
         forgotten.map_err(|what| OpenError::corrupt("the log", 0, what))?;
-        // The last segment is empty if the last run ended while it was prepared. The seal before it
-        // may not be durable, so the tail is the segment before.
+        // The last segment is empty if the process ended during a roll. The seal before it may not
+        // be durable, so the tail is the segment before.
         let untouched = self.scans[run.end - 1].untouched;
         let tail = if untouched && run.len() > 1 { run.end - 2 } else { run.end - 1 };
         let first = tail.min(run.start + replay.reset_in.unwrap_or_default());

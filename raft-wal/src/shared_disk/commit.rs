@@ -20,7 +20,7 @@ pub(super) enum Queued {
         /// A second handle, to sync the file itself later.
         handle: Arc<SecondHandle>,
     },
-    /// The file was synced itself: all earlier records about it are obsolete.
+    /// Checkpoint: the file itself was synced, so all earlier records about it are obsolete.
     Settled { file: String },
 }
 
@@ -43,7 +43,7 @@ impl Queued {
     }
 }
 
-/// The queue of requests for the journal.
+/// The group commit queue of the journal.
 pub(super) struct Commit {
     state: Mutex<State>,
     changed: Condvar,
@@ -59,7 +59,7 @@ struct State {
     durable: u64,
     /// A thread syncs, or is about to.
     syncing: bool,
-    /// How many of the requests in the last sync have no successor yet.
+    /// How many of the logs in the last sync have not sent their next request yet.
     away: usize,
     last_end: Instant,
     last_took: Duration,

@@ -100,7 +100,7 @@ impl GroupFile {
         Self { shared, file, place, second, unsynced, _claim: claim }
     }
 
-    /// A second handle of the file, for the thread that settles it.
+    /// A second handle of the file, for the thread that checkpoints it.
     fn second(&self, name: &str) -> io::Result<Arc<SecondHandle>> {
         if let Some(second) = self.second.get() {
             return Ok(Arc::clone(second));

@@ -56,7 +56,7 @@ impl GroupDisk {
     }
 }
 
-/// Whether only a directory with several groups has such a file.
+/// Whether the name has a group prefix, which occurs only in a directory with several groups.
 pub(super) fn belongs_to_another(real: &str) -> bool {
     let group = real.strip_prefix(PREFIX).and_then(|rest| rest.split_once('.'));
     group.is_some_and(|(number, _)| number.parse::<u64>().is_ok())
@@ -70,7 +70,7 @@ impl Disk for GroupDisk {
 
     fn create(&self, name: &str) -> io::Result<Box<dyn DiskFile>> {
         let name = self.real(name);
-        // Any earlier file with this name was settled when it was removed or renamed.
+        // Any earlier file with this name was checkpointed when it was removed or renamed.
         let file = self.shared.unless_failed(|| self.shared.disk.create(&name))?;
         let mut files = self.shared.files();
         let place = Arc::new(CurrentName::new(name.clone(), files.directory_syncs));

@@ -28,12 +28,13 @@ pub enum Operation {
 }
 
 impl Operation {
-    /// The operations that change something, which
-    /// [`SimStats::operations`](super::SimStats::operations) counts.
+    /// Mutating operations, which [`SimStats::operations`](super::SimStats::operations) counts.
+    #[doc(alias = "MUTATING")]
     pub const CHANGES: &[Self] =
         &[Self::Create, Self::Write, Self::Sync, Self::Rename, Self::Remove, Self::SyncDirectory];
 
-    /// The operations that change nothing.
+    /// Read-only operations.
+    #[doc(alias = "READ_ONLY")]
     pub const LOOKS: &[Self] = &[Self::List, Self::Open, Self::Read];
 
     pub(super) fn changes(self) -> bool {
@@ -45,8 +46,9 @@ impl Operation {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Fault {
-    /// The power fails at this operation. The operation may have happened in part, and every later
-    /// one fails until [`SimDisk::crash`](super::SimDisk::crash).
+    /// Power loss at this operation. The operation may have happened in part, and every later one
+    /// fails until [`SimDisk::crash`](super::SimDisk::crash).
+    #[doc(alias = "power loss")]
     PowerCut,
     /// This operation, of whatever kind, fails with an I/O error. A write or a name change may have
     /// happened in part. A failed sync writes some of the data, drops the rest and keeps it
@@ -55,9 +57,10 @@ pub enum Fault {
     /// This operation fails with [`Interrupted`](std::io::ErrorKind::Interrupted), and does
     /// nothing.
     Interrupted,
-    /// From this operation on there is no space, until the life ends or the test [makes
-    /// room](super::SimDisk::make_room): every operation that needs space fails. For a disk of a
+    /// Disk full from this operation on, until the boot ends or the test [frees
+    /// space](super::SimDisk::make_room): every operation that needs space fails. For a disk of a
     /// fixed size use [`SimDisk::set_capacity`](super::SimDisk::set_capacity).
+    #[doc(alias("ENOSPC", "disk full"))]
     Full,
     /// This operation takes this much longer, and succeeds.
     /// [`SimDisk::take_cost`](super::SimDisk::take_cost) includes the time.
@@ -69,11 +72,14 @@ pub enum Fault {
     LostWrite,
     /// Like [`LostWrite`](Self::LostWrite), but for only one sector of the write, chosen at random.
     LostSector,
-    /// Like [`LostSector`](Self::LostSector), but the sector overwrites another place of the same
-    /// file at once. In a file of one sector it is only lost.
+    /// Misdirected write: like [`LostSector`](Self::LostSector), but the sector overwrites another
+    /// place of the same file at once. In a file of one sector it is only lost.
+    #[doc(alias = "misdirected write")]
     MisplacedInFile,
-    /// Like [`MisplacedInFile`](Self::MisplacedInFile), but in another file that has a name. If no
-    /// such file has durable data, the sector is only lost.
+    /// Misdirected write into another file that has a name; otherwise like
+    /// [`MisplacedInFile`](Self::MisplacedInFile). If no such file has durable data, the sector is
+    /// only lost.
+    #[doc(alias = "misdirected write")]
     MisplacedInOther,
 }
 

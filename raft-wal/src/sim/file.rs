@@ -226,7 +226,7 @@ impl FileState {
         content
     }
 
-    /// Cuts the power. `survives` decides for each [unsynced](Self::unsynced) sector.
+    /// Cuts the power. `survives` decides for each unsynced sector, in ascending order.
     pub(super) fn lose_unsynced(&mut self, mut survives: impl FnMut() -> bool) {
         for sector in self.unsynced() {
             if survives() {

@@ -29,7 +29,8 @@ pub struct Latency {
     pub write: Cost,
     /// The cost of syncing a file; per byte that had to be written, in whole sectors.
     pub sync: Cost,
-    /// The cost of operations on names: listing, creating, opening, renaming and removing files.
+    /// Metadata latency: the cost of listing, creating, opening, renaming and removing files.
+    #[doc(alias = "metadata")]
     pub names_ns: u64,
     /// The cost of syncing the directory.
     pub sync_directory_ns: u64,

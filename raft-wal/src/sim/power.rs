@@ -36,7 +36,9 @@ pub enum Unsynced {
     },
 }
 
-/// Power cuts of one disk, which they do not change: see [`SimDisk::power_cuts`].
+/// Crash states: the possible results of a power loss on one disk, which stays unchanged. See
+/// [`SimDisk::power_cuts`].
+#[doc(alias = "crash states")]
 pub struct PowerCuts {
     base: State,
     seed: u64,
@@ -45,9 +47,10 @@ pub struct PowerCuts {
     count: usize,
 }
 
-/// A disk after a power cut.
+/// A crash state: a disk after a power loss.
+#[doc(alias("crash state", "power loss"))]
 pub struct PowerCut {
-    /// The disk at the start of the next life.
+    /// The disk at the start of the next boot.
     pub disk: SimDisk,
     /// The changes that survived: indexes into the result of [`SimDisk::unsynced`] before the cut.
     pub survived: Vec<usize>,
@@ -121,10 +124,11 @@ impl SimDisk {
         Self { state: Arc::new(Mutex::new(fork)), life: None }
     }
 
-    /// Copies of this disk after power cuts. There is one for every subset of the
+    /// Crash states: copies of this disk after a power loss. There is one for every subset of the
     /// [unsynced](Self::unsynced) changes, if there are at most `count_max` subsets. Otherwise
     /// there are `count_max` copies: nothing survives, everything survives, and random subsets from
     /// this seed.
+    #[doc(alias = "crash states")]
     #[must_use]
     pub fn power_cuts(&self, count_max: usize, seed: u64) -> PowerCuts {
         let base = self.state().fork(seed);
@@ -192,7 +196,7 @@ impl State {
         survives
     }
 
-    /// Cuts the power. `survives` is in the order of [`Self::unsynced`].
+    /// Cuts the power. `survives` is in the order of [`SimDisk::unsynced`].
     pub(super) fn cut_power(&mut self, survives: &[bool]) {
         let mut survives = survives.iter().copied();
         let mut survives = || survives.next().unwrap_or(false);

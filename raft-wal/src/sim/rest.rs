@@ -1,4 +1,4 @@
-//! Damage at rest: changes to a disk while no process uses it.
+//! Corruption at rest: changes to a disk while no process uses it.
 
 use std::sync::Arc;
 
@@ -7,7 +7,8 @@ use super::file::{FILE_BYTES_MAX, FileState, bytes_of};
 use super::state::State;
 use crate::format::{SECTOR_BYTES, mix};
 
-/// Damage to the bytes of a file. It changes nothing after the end of the file.
+/// Corruption to inject into the bytes of a file. It changes nothing after the end of the file.
+#[doc(alias("Corruption", "bit rot"))]
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Damage {
@@ -47,7 +48,8 @@ pub enum Damage {
         /// The number of the sector, from 0.
         sector: u64,
     },
-    /// The sector has the content of another one, of this file or of another.
+    /// Misdirected write: the sector has the content of another one, of this file or of another.
+    #[doc(alias = "misdirected write")]
     Misplaced {
         /// The number of the sector, from 0.
         sector: u64,
@@ -56,7 +58,8 @@ pub enum Damage {
         /// The number of the other sector.
         from_sector: u64,
     },
-    /// Reading the sector fails, until the whole sector is written.
+    /// Latent sector error: reading the sector fails, until the whole sector is written.
+    #[doc(alias("bad sector", "latent sector error"))]
     Unreadable {
         /// The number of the sector, from 0.
         sector: u64,
@@ -101,8 +104,8 @@ impl Damage {
     }
 }
 
-/// Changes at rest, which a test makes between two lives. They are durable at once, and reads show
-/// them, whatever the cache of the system had.
+/// Changes at rest, which a test makes between two boots. They are durable at once, and reads show
+/// them, whatever the page cache had.
 impl SimDisk {
     /// The names of all files, sorted.
     #[must_use]
@@ -128,6 +131,7 @@ impl SimDisk {
     }
 
     /// Removes a file. Returns whether it existed.
+    #[doc(alias = "delete")]
     pub fn take(&self, name: &str) -> bool {
         self.state().take(name).is_some()
     }
@@ -157,8 +161,9 @@ impl SimDisk {
         true
     }
 
-    /// Damages a file. Returns whether reads now differ. If not, the damage changed nothing, and a
+    /// Corrupts a file. Returns whether reads now differ. If not, the damage changed nothing, and a
     /// test campaign should not count it.
+    #[doc(alias = "corrupt")]
     pub fn damage(&self, name: &str, damage: &Damage) -> bool {
         let mut state = self.state();
         let changed = state.damage(name, damage).unwrap_or(false);
@@ -166,8 +171,9 @@ impl SimDisk {
         changed
     }
 
-    /// Empties the cache of the system: reads of clean sectors now come from the disk. This reveals
-    /// lost and misplaced writes, and data that a failed sync dropped.
+    /// Drops the page cache: reads of clean sectors now come from the disk. This reveals lost and
+    /// misplaced writes, and data that a failed sync dropped.
+    #[doc(alias = "drop_caches")]
     pub fn forget_cache(&self) {
         let mut state = self.state();
         for file in state.files.values_mut().filter(|file| !file.is_settled()) {

@@ -31,7 +31,7 @@ pub(super) struct State {
     /// Shared with forks, and copied when changed.
     pub(super) files: BTreeMap<u64, Arc<FileState>>,
     pub(super) next_file: u64,
-    /// The number of open handles of each file in this life.
+    /// The number of open handles of each file in this boot.
     pub(super) handles: BTreeMap<u64, usize>,
     /// The names as the running system sees them, and those that are durable.
     pub(super) names: BTreeMap<String, u64>,
@@ -171,7 +171,7 @@ fn gone() -> io::Error {
 
 /// Operations on names.
 impl State {
-    /// Counts a new handle of this file in this life, unless the operation fails.
+    /// Counts a new handle of this file in this boot, unless the operation fails.
     pub(super) fn opened(&mut self, file: u64, fate: Fate) -> (u64, u64) {
         if fate == Fate::Succeeds {
             *self.handles.entry(file).or_default() += 1;
@@ -334,9 +334,8 @@ impl State {
         Ok(count)
     }
 
-    /// The number of bytes that a cut write of `count` bytes writes, possibly all: it ends at the
-    /// end of a sector of the file. Systems copy into their cache in whole pages, so no sector is
-    /// ever half written.
+    /// The length of a short write of `count` bytes, possibly all: it ends at a sector boundary of
+    /// the file. Systems copy into their cache in whole pages, so no sector is ever half written.
     fn cut_short(&mut self, offset: usize, count: usize) -> usize {
         let sectors = (offset + count).div_ceil(SECTOR_BYTES) - offset / SECTOR_BYTES;
         let end = (offset / SECTOR_BYTES + self.below(sectors + 1)) * SECTOR_BYTES;
@@ -428,7 +427,7 @@ impl State {
         Ok(())
     }
 
-    /// The part of the unsynced changes that survives: nothing, little, half, most or all.
+    /// Draws how many eighths of the unsynced changes survive: none, few, half, most or all.
     pub(super) fn keep_in_eight(&mut self) -> u64 {
         [0, 1, 4, 7, 8][self.below(5)]
     }

@@ -27,7 +27,8 @@ pub struct SimStats {
     pub interruptions: u64,
     /// Operations that were made slower.
     pub slow_operations: u64,
-    /// Operations that found no space.
+    /// Operations that failed with a full disk.
+    #[doc(alias = "ENOSPC")]
     pub space_refusals: u64,
     /// Writes that lost something without an error.
     pub lost_writes: u64,

@@ -7,13 +7,13 @@ use crate::config::WalConfig;
 pub(super) struct Timers {
     mark_after: Duration,
     scrub_interval: Duration,
-    /// How long to wait before asking a full disk for room again.
+    /// How long to wait before the next attempt to allocate on a full disk.
     pub(super) space_retry: Duration,
-    /// When to mark the end of the log.
+    /// When to write a sync marker.
     pub(super) mark: Option<Instant>,
     /// When to check the next file for damage.
     pub(super) scrub: Option<Instant>,
-    /// When to ask for room again.
+    /// When to retry the preallocation.
     pub(super) space: Option<Instant>,
     /// When to check that no file is missing.
     pub(super) files: Option<Instant>,
@@ -53,7 +53,7 @@ impl Timers {
         self.space = Some(now + self.space_retry);
     }
 
-    /// Whether the log may ask for room: there was room the last time, or enough time has passed.
+    /// Whether the log may preallocate: the last attempt succeeded, or enough time has passed.
     pub(super) fn may_ask_for_room(&self, now: Instant) -> bool {
         self.space.is_none_or(|at| at <= now)
     }

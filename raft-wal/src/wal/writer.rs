@@ -1,4 +1,4 @@
-//! The writer thread, which owns the log.
+//! The writer thread, which owns the log and does the group commit.
 
 use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -42,7 +42,7 @@ enum Work {
     Compact(LogBase),
     Rewrite(Vec<Entry>, OnRewritten),
     MarkJoined,
-    /// Findings of the helpers, or a timer.
+    /// Results of the background threads, or a timer.
     Chores,
     /// The queue is closed and empty.
     End,
@@ -80,8 +80,8 @@ impl Writer {
         });
         self.helpers.stop();
         match outcome {
-            // All writes are durable. Only a mark may still lack room, and it only helps a later
-            // start.
+            // All writes are durable. Only a sync marker may still lack space, and it only helps a
+            // later start.
             Ok(()) => unless_full(self.log.close()),
             Err(Failed) => Err(WalError::Poisoned),
         }
@@ -115,7 +115,8 @@ impl Writer {
         (self.on_completion)(Completion::Failed(error));
     }
 
-    /// Waits for work. Takes queued writes together, so that they share the next sync.
+    /// Waits for work. Group commit: takes queued writes together, so that they share the next
+    /// sync.
     fn next_work(&self) -> Work {
         let timeout = self.timers.next().map(|at| at.saturating_duration_since(now()));
         let ready =
@@ -150,7 +151,7 @@ impl Writer {
         }
     }
 
-    /// Writes a batch. On a full disk, writes wait, except those before the first that needs room.
+    /// Writes a batch. On a full disk, the first bulk write and all after it wait for space.
     fn write_when_there_is_room(&mut self, batch: &mut Vec<Write>) -> Result<(), WalError> {
         let mut waits = false;
         while let Err(error) = self.write_what_fits(batch) {
@@ -159,7 +160,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Waits a while if the error is only lack of room. A compaction, which makes room, overtakes
+    /// Waits a while if the error is only a full disk. A compaction, which frees space, overtakes
     /// these writes.
     fn wait_for_room(
         &mut self,
@@ -201,8 +202,8 @@ impl Writer {
         self.log.check_files()
     }
 
-    /// Writes the batch, or the part before the first write that needs room. Removes from it what
-    /// was written.
+    /// Writes the batch, or on a full disk the part before the first bulk write. Removes from it
+    /// what was written.
     fn write_what_fits(&mut self, batch: &mut Vec<Write>) -> Result<(), WalError> {
         let error = match self.write(batch) {
             Err(error) if error.is_no_space() => error,
@@ -293,7 +294,8 @@ impl Writer {
         }
     }
 
-    /// Does the work that is due besides the jobs.
+    /// Does the work that is due besides the jobs: file checks, sync markers, scrubs, and requests
+    /// to preallocate.
     fn do_chores(&mut self) -> Result<(), WalError> {
         self.check_files_if_due()?;
         self.take_findings()?;
@@ -333,8 +335,7 @@ impl Writer {
                     self.timers.ask_for_room_later(now());
                     self.space_is_low(&error);
                 }
-                // A caller that submits only as much as there is room for would otherwise wait
-                // forever.
+                // A caller that applies backpressure by free space would otherwise wait forever.
                 Finding::Spare(Err(error)) => return Err(error),
                 Finding::Scrubbed(scrubbed) => {
                     self.timers.scrub_later(now());

@@ -1,4 +1,4 @@
-//! Conversion of operator requests and their results, for forwarding to the leader.
+//! Conversion of admin requests and their results, for forwarding to the leader.
 
 use raft_core::{ChangeRefusal, LogIndex, NodeId, TransferRefusal};
 

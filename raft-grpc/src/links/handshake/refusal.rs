@@ -13,7 +13,7 @@ use crate::security::CertificateNames;
 /// The prefix of a refusal on the wire.
 const REFUSED: &str = "refused: ";
 
-/// The metadata key that tells a founding node that it must not found a cluster.
+/// The metadata key that tells an empty node that it must not bootstrap a cluster.
 const ENDS_FOUNDER: &str = "raft-ends-founder";
 
 /// The metadata key that tells a node that the member with its number has another directory.
@@ -53,7 +53,7 @@ pub(crate) enum Refusal {
     Stranger(NodeId),
     /// The caller is a member that has lost its data directory, and with it its votes and its log.
     Wiped(NodeId),
-    /// The same for a caller whose own log names its directory.
+    /// The caller's own log has its directory id, but this cluster has another one for that member.
     Replaced(NodeId),
     /// The caller's log has another directory under the number of this node.
     Displaced(NodeId),
@@ -64,14 +64,15 @@ pub(crate) enum Refusal {
         /// Whether this cluster has another directory under the caller's number.
         other_directory: bool,
     },
-    /// Neither node has a log, and their lists of founders differ.
+    /// Neither node has a log, and their lists of initial members differ.
     OtherFounders {
         theirs: Membership,
         ours: Membership,
     },
-    /// The caller was added to an existing cluster, but was started to found one.
+    /// The caller was added to an existing cluster, but was started to bootstrap one.
     MustJoin(NodeId),
-    /// The log does not name the caller's directory, and this node has not reached it at its address.
+    /// The log does not name the caller's directory, and this node has not reached it at its
+    /// address.
     NeverMet(NodeId),
     /// It may have been removed, and no operator has told this node that it is the new learner.
     FormerMember(NodeId),

@@ -1,4 +1,4 @@
-//! The connected processes: one for each node id.
+//! Sessions: the connected processes, one for each node id.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

@@ -16,7 +16,8 @@ use crate::links::wire;
 const PIECES_IDLE: Duration = Duration::from_secs(10);
 
 impl LinkTask {
-    /// Sends log entries while the link for urgent messages is connected.
+    /// Sends log entries while the link for urgent messages is connected. This is pipelining: a
+    /// frame does not wait for the acknowledgement of earlier ones. raft-core limits the window.
     pub(super) async fn run_for_entries(mut self, stop: CancellationToken) {
         let mut connected = self.state.connected.subscribe();
         stop.run_until_cancelled(async {

@@ -58,7 +58,8 @@ async fn the_members_of_a_group_that_stops_are_forgotten_unless_another_one_has_
     assert!(linked(&links).is_empty());
 }
 
-/// A new member may be asked to lead at once, and then needs the votes of the nodes that refused it.
+/// A new member may be asked to lead at once, and then needs the votes of the nodes that refused
+/// it.
 #[tokio::test(start_paused = true)]
 async fn a_change_of_members_ends_the_backoff() {
     let links = links();

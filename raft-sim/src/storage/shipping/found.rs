@@ -1,4 +1,4 @@
-//! Compares the data that a start found with the data that it had to find.
+//! Recovery check: compares the data that a start recovered with the data that it had to recover.
 
 use raft_core::{LogBase, LogIndex, LogPosition, Restored, Snapshot};
 use raft_wal::{OpenError, RecoveryReport};

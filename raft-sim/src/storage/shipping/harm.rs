@@ -1,5 +1,5 @@
-//! Harmless damage: to data that has another copy, or that is not needed. The next start must find
-//! everything, without refusing or limping.
+//! Benign damage: to data that has another copy, or that is not needed. The next start must find
+//! everything, without refusing to start or being degraded.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;

@@ -1,5 +1,5 @@
-//! Changes to whole files while their node does not run, as if an operator moved, copied, deleted
-//! or restored them.
+//! File faults: changes to whole files while their node does not run, as if an operator moved,
+//! copied, deleted or restored them.
 
 use raft_wal::sim::Damage;
 
@@ -19,11 +19,12 @@ pub struct Image {
 }
 
 impl Store {
-    /// Changes a file of a node that does not run. Returns the kind and a description if it made a
-    /// difference.
+    /// File fault injection: changes a file of a node that does not run. Returns the kind and a
+    /// description if it made a difference.
     ///
     /// Some changes make the log look as if its last write had never happened. They are made only
-    /// if a mark after that write proves it: otherwise no start could detect the loss.
+    /// if a sync marker after that write proves it: otherwise no start could detect the loss.
+    #[doc(alias = "inject_file_fault")]
     pub fn meddle(&mut self) -> Option<(Kind, String)> {
         assert!(self.log.is_none(), "the files of a running node are in use");
         (0..TRIES).find_map(|_| self.try_to_meddle())
@@ -152,6 +153,7 @@ impl Store {
 
     /// Restores the whole disk from an image, unless a later start has found all the data: the node
     /// may rely on that.
+    #[doc(alias = "restore_image")]
     pub fn put_back(&mut self, image: &Image) -> bool {
         if image.starts != self.starts {
             return false;

@@ -1,4 +1,4 @@
-//! Damage to bytes at rest.
+//! Bit rot: damage to bytes at rest.
 
 use raft_wal::sim::Damage;
 
@@ -10,11 +10,13 @@ pub(super) const SECTOR_BYTES: u64 = 512;
 const HEADER_BYTES: u64 = 8192;
 
 impl Store {
-    /// Damages some data on the disk. Returns the kind and a description if it made a difference.
+    /// Bit rot injection: damages some data on the disk. Returns the kind and a description if it
+    /// made a difference.
     ///
     /// The tail of the log gets only one fault at a time. Damage that makes the last write look as
-    /// if it had never happened is allowed only if a mark proves that write: otherwise no start
-    /// could detect the loss.
+    /// if it had never happened is allowed only if a sync marker proves that write: otherwise no
+    /// start could detect the loss.
+    #[doc(alias("bit rot", "corrupt"))]
     pub fn rot(&mut self) -> Option<(Kind, String)> {
         let name = self.rotting_file()?;
         let content = self.sim.read(&name)?;
