@@ -20,7 +20,6 @@ use crate::cluster_time::ClusterTime;
 use crate::config::NodeConfig;
 use crate::driver::apply::Machine;
 use crate::error::{ProposeError, ReadError};
-use crate::inbox::Read;
 use crate::inbox::pending::Applied;
 use crate::links::handshake::Identity;
 use crate::missing_log::MissingLog;
@@ -174,9 +173,11 @@ impl<S: StateMachine> RaftHandle<S> {
         let requests = &self.shared.requests;
         let fresh = match consistency {
             Consistency::Linearizable => {
-                requests.read_linearizable(Read::Linearizable, deadline).await
+                requests.read_linearizable(raft_core::Consistency::Linearizable, deadline).await
             }
-            Consistency::Lease => requests.read_linearizable(Read::Lease, deadline).await,
+            Consistency::Lease => {
+                requests.read_linearizable(raft_core::Consistency::Lease, deadline).await
+            }
             Consistency::AtLeast(index) => {
                 {
                     let state = self.state_before(deadline).await?;

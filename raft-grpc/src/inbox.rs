@@ -63,13 +63,9 @@ const TURN_PROPOSALS_BYTES: u64 = 4 << 20;
 
 /// A read that waits until the state is recent enough.
 #[derive(Debug)]
-pub(crate) enum Read {
-    /// Waits until the state reflects every write that was acknowledged before.
-    Linearizable(ReadWaiter),
-    /// Waits for the same, but the leader's lease is enough confirmation.
-    Lease(ReadWaiter),
-    /// Waits until this index is applied.
-    AtLeast(LogIndex, ReadWaiter),
+pub(crate) struct Read {
+    pub(crate) consistency: raft_core::Consistency,
+    pub(crate) waiter: ReadWaiter,
 }
 
 /// Messages of one peer to one group.

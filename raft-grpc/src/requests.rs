@@ -6,7 +6,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
-use raft_core::{GroupId, LogIndex, NodeId};
+use raft_core::{Consistency, GroupId, LogIndex, NodeId};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
@@ -15,8 +15,7 @@ use tracing::Instrument as _;
 use crate::cluster_time::ClusterTime;
 use crate::error::{NotApplied, ProposeError, ReadError};
 use crate::inbox::Read;
-use crate::inbox::pending::Applied;
-use crate::inbox::pending::{Accepts, Answer, Failure, Proposal, ReadFailure, ReadWaiter};
+use crate::inbox::pending::{Accepts, Answer, Applied, Failure, Proposal, ReadFailure};
 use crate::links::forward::Forwarders;
 use crate::missing_log::MissingLog;
 use crate::queue::{Refused, Sender};
@@ -181,7 +180,7 @@ impl Requests {
     /// the leader confirms that it still leads.
     pub(crate) async fn read_linearizable(
         &self,
-        asks: fn(ReadWaiter) -> Read,
+        consistency: Consistency,
         deadline: Instant,
     ) -> Result<(), ReadError> {
         let _in_flight = self.enter()?;
@@ -189,7 +188,7 @@ impl Requests {
         let mut pause = PAUSE_MIN;
         loop {
             self.refuse_if_removed()?;
-            match self.ask_to_read(asks, deadline).await? {
+            match self.ask_to_read(consistency, deadline).await? {
                 Ok(()) => {
                     self.meters.read(begin.elapsed());
                     return Ok(());
@@ -210,18 +209,17 @@ impl Requests {
     ) -> Result<(), ReadError> {
         let _in_flight = self.enter()?;
         self.refuse_if_removed()?; // A removed node gets no more entries.
-        let read = |waiter| Read::AtLeast(index, waiter);
-        let answer = self.ask_to_read(read, deadline).await?;
+        let answer = self.ask_to_read(Consistency::AtLeast(index), deadline).await?;
         answer.map_err(|_| ReadError::Busy) // This read does not need the leader.
     }
 
     async fn ask_to_read(
         &self,
-        read: impl FnOnce(ReadWaiter) -> Read,
+        consistency: Consistency,
         deadline: Instant,
     ) -> Result<Result<(), ReadFailure>, ReadError> {
         let (waiter, answer) = oneshot::channel();
-        self.reads.try_send(read(waiter)).map_err(|error| match error {
+        self.reads.try_send(Read { consistency, waiter }).map_err(|error| match error {
             mpsc::error::TrySendError::Full(_) => ReadError::Busy,
             mpsc::error::TrySendError::Closed(_) => ReadError::ShuttingDown,
         })?;

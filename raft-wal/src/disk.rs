@@ -31,6 +31,7 @@ impl Guarded {
     }
 }
 
+#[warn(clippy::missing_trait_methods, reason = "a default would hide the disk's own method")]
 impl Disk for Guarded {
     fn list(&self) -> io::Result<Vec<String>> {
         self.disk.list()
@@ -42,6 +43,10 @@ impl Disk for Guarded {
 
     fn open(&self, name: &str) -> io::Result<Box<dyn DiskFile>> {
         self.disk.open(name)
+    }
+
+    fn open_to_write(&self, name: &str) -> io::Result<Box<dyn DiskFile>> {
+        self.disk.open_to_write(name)
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {

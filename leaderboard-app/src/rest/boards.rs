@@ -140,7 +140,7 @@ async fn list(api: Arc<Api>, request: Request) -> Result<Response, Problem> {
             let cursor = utf8_percent_encode(last.board, ranges::PLAIN);
             format!("/v1/boards?n={count}&cursor={cursor}{in_link}")
         });
-        let link = next.as_deref().map(ranges::link_to);
+        let link = next.as_deref().map(cursor::link_to);
         let mut response = json(&Boards { boards: page, next: Some(next) });
         response.headers_mut().extend(link);
         response

@@ -29,7 +29,7 @@ use crate::log::{VERSION, VERSION_2};
 use crate::ranking::history::Recent;
 use crate::ranking::names::Names;
 use crate::ranking::standings::Standings;
-use crate::reply::{Outcome, Refusal, Replies, Reply};
+use crate::reply::{Outcome, Outcomes, Refusal, Replies, Reply};
 use crate::rules::{Rules, RulesChange};
 use crate::types::{BoardId, Player};
 
@@ -241,28 +241,27 @@ impl Leaderboard {
         timestamp: Timestamp,
         command: &[u8],
     ) -> Replies {
-        let decided = |outcomes| Replies { position, replayed: false, outcomes };
+        let decided = |outcomes| Replies::new(position, false, outcomes);
         let ChangeCommand { asked, condition, change, veto, version } = match ChangeCommand::read(
             command,
         ) {
             Ok(read) => read,
             Err(error) => {
                 tracing::warn!(target: "leaderboard_app::leaderboard", %position, %error, "the entry holds a command that is not readable");
-                return decided(Err(Outcome::Unreadable));
+                return decided(Outcomes::Single(Outcome::Unreadable));
             }
         };
         if let Some(batch) = asked.and_then(|asked| self.keys.look_up_batch(asked)) {
-            let outcomes = Ok(batch.outcomes());
-            return Replies { position: batch.position(), replayed: true, outcomes };
+            return Replies::new(batch.position(), true, Outcomes::PerScore(batch.outcomes()));
         }
         let count = if let Change::Submit { scores, .. } = &change { scores.len() } else { 0 };
         match asked.map_or(Known::No, |asked| self.keys.look_up(asked)) {
             Known::Decided(first) => {
                 let asked = asked.expect("only a key is known");
                 let outcomes = self.decided_before(asked, first.outcome, count);
-                return Replies { position: first.position, replayed: true, outcomes };
+                return Replies::new(first.position, true, outcomes);
             }
-            Known::ForAnother => return decided(Err(Outcome::KeyReused)),
+            Known::ForAnother => return decided(Outcomes::Single(Outcome::KeyReused)),
             Known::No => {}
         }
         let is_v1 = version == VERSION;
@@ -274,18 +273,17 @@ impl Leaderboard {
         let unwanted =
             || (!self.is_wanted(&change, &condition)).then_some(Refusal::ConditionFailed);
         let outcomes = match veto.or_else(unwanted) {
-            Some(refusal) => Err(Outcome::Refused(refusal)),
-            None => self.carry_out(&change, is_v1, by),
+            Some(refusal) => Outcomes::Single(Outcome::Refused(refusal)),
+            None => self.carry_out(&change, is_v1, by).unwrap_or_else(Outcomes::Single),
         };
-        let removes = |it: &Outcome| {
-            matches!(it, Outcome::PlayerRemoved { .. } | Outcome::PlayerRenamed { .. })
-        };
-        if outcomes.as_ref().is_err_and(removes) {
+        if let Outcomes::Single(Outcome::PlayerRemoved { .. } | Outcome::PlayerRenamed { .. }) =
+            outcomes
+        {
             self.last_removal = position.index;
             self.collector.one_has_left();
         }
         if let Some(asked) = asked {
-            let all = outcomes.as_ref().map_or_else(std::slice::from_ref, Vec::as_slice);
+            let all = outcomes.as_slice();
             let adds_scores = count > 0;
             if version != VERSION_2 || adds_scores || !all.iter().all(Outcome::is_refusal) {
                 self.remember(asked, timestamp, position, all, is_v1);
@@ -336,14 +334,9 @@ impl Leaderboard {
     }
 
     /// The earlier decision under a key: one outcome for each of `count` scores, or one for all.
-    fn decided_before(
-        &self,
-        asked: Asked<'_>,
-        first: Outcome,
-        count: usize,
-    ) -> Result<Vec<Outcome>, Outcome> {
+    fn decided_before(&self, asked: Asked<'_>, first: Outcome, count: usize) -> Outcomes {
         if count == 0 || first.is_of_all() {
-            return Err(first);
+            return Outcomes::Single(first);
         }
         let of_part = |number| {
             let key = idempotency::part(asked.key, number);
@@ -353,23 +346,19 @@ impl Leaderboard {
                 Known::No | Known::ForAnother => Outcome::KeyReused,
             }
         };
-        Ok((0..count).map(of_part).collect())
+        Outcomes::PerScore((0..count).map(of_part).collect())
     }
 
-    fn carry_out(
-        &mut self,
-        change: &Change<'_>,
-        is_v1: bool,
-        by: By,
-    ) -> Result<Vec<Outcome>, Outcome> {
-        Err(match change {
+    /// An error refuses the whole change.
+    fn carry_out(&mut self, change: &Change<'_>, is_v1: bool, by: By) -> Result<Outcomes, Outcome> {
+        let outcome = match change {
             Change::Submit { board, season, scores } => {
-                return self.submit(board, *season, scores, by);
+                return self.submit(board, *season, scores, by).map(Outcomes::PerScore);
             }
             Change::SetBoard { board, presence, rules } => {
                 let limits =
                     if is_v1 { (BOARDS_MAX, DROPPED_AT_ONCE) } else { (usize::MAX, u64::MAX) };
-                self.set_board(board, *presence, rules, limits, by).unwrap_or_else(Outcome::Refused)
+                self.set_board(board, *presence, rules, limits, by).map_err(Outcome::Refused)?
             }
             Change::DeleteBoard { board } => self.delete_board(board),
             Change::RemovePlayer { board, player } => self.remove_player(*board, player, by),
@@ -400,7 +389,8 @@ impl Leaderboard {
                 self.agreement.compare(*before, now);
                 Outcome::BoardChanged
             }
-        })
+        };
+        Ok(Outcomes::Single(outcome))
     }
 
     fn submit(
@@ -543,7 +533,7 @@ impl StateMachine for Leaderboard {
                 self.keys.trim(trim.through, trim.count);
                 Outcome::BoardChanged
             });
-            Replies { position: *position, replayed: false, outcomes: Err(outcome) }.encode()
+            Replies::new(*position, false, Outcomes::Single(outcome)).encode()
         } else {
             self.apply_change(*position, *timestamp, command).encode()
         };

@@ -293,19 +293,58 @@ impl Reply {
     }
 }
 
-/// The reply to a command with several scores, in their order; or a single outcome, if all were
-/// refused for one reason.
+/// The outcomes of a change.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Outcomes {
+    /// One for each submitted score, in their order.
+    PerScore(Vec<Outcome>),
+    /// One for the whole change: a success, or a refusal.
+    Single(Outcome),
+}
+
+impl Outcomes {
+    pub(crate) fn as_slice(&self) -> &[Outcome] {
+        match self {
+            Self::PerScore(outcomes) => outcomes,
+            Self::Single(outcome) => std::slice::from_ref(outcome),
+        }
+    }
+}
+
+/// The reply to a [`Change`](crate::log::change::Change): an outcome for each submitted score, or a
+/// [single](Self::single) one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Replies {
     /// As in [`Reply`].
     pub position: LogPosition,
     /// As in [`Reply`].
     pub replayed: bool,
-    /// The outcome of each score, or a single one for all.
+    /// `Ok` has the outcome of each score. `Err` has the [single](Self::single) outcome, which need
+    /// not be a refusal.
     pub outcomes: Result<Vec<Outcome>, Outcome>,
 }
 
 impl Replies {
+    pub(crate) fn new(position: LogPosition, replayed: bool, outcomes: Outcomes) -> Self {
+        let outcomes = match outcomes {
+            Outcomes::PerScore(outcomes) => Ok(outcomes),
+            Outcomes::Single(outcome) => Err(outcome),
+        };
+        Self { position, replayed, outcomes }
+    }
+
+    /// The outcome of a change that submits no scores, or the refusal of all submitted scores.
+    #[must_use]
+    pub fn single(&self) -> Option<Outcome> {
+        self.outcomes.as_ref().err().copied()
+    }
+
+    /// The outcome of each submitted score; none if there is a [single](Self::single) one.
+    #[must_use]
+    pub fn per_score(&self) -> &[Outcome] {
+        self.outcomes.as_deref().unwrap_or_default()
+    }
+
     /// Encodes the reply.
     #[must_use]
     pub fn encode(&self) -> Bytes {

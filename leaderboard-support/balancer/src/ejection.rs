@@ -1,7 +1,7 @@
-//! The ejection of a node: whether it gets requests, and how many. It depends on failed requests
-//! and on answers to probes.
+//! The circuit breaker of a node (outlier ejection): whether it gets requests, and how many. It
+//! depends on failed requests and on answers to probes.
 //!
-//! | place   | what is known                                             | what it gets                                     |
+//! | state   | what is known                                             | what it gets                                     |
 //! |---------|-----------------------------------------------------------|--------------------------------------------------|
 //! | in      | it answers                                                | its share, which grows slowly after a return     |
 //! | resting | it answers probes, and requests failed there all the same | nothing, unless fewer than half of all are in    |
@@ -20,12 +20,15 @@ use super::rotation::WHOLE;
 /// The share of a node that has just come back.
 pub(crate) const FIRST_SHARE: u32 = WHOLE / 10;
 
+/// Errors in a row after which a node is taken out. A single one may be the fault of a request.
+pub(crate) const CONSECUTIVE_ERRORS_MAX: u32 = 5;
+
 /// A node that fails this soon after its return came back too early.
 const RELAPSE_WITHIN: Duration = Duration::from_secs(10);
 
 /// A node's rest doubles with each relapse, from the first value to the second.
-const REST_MIN: Duration = Duration::from_secs(1);
-const REST_MAX: Duration = Duration::from_secs(30);
+const OPEN_MIN: Duration = Duration::from_secs(1);
+const OPEN_MAX: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
@@ -38,16 +41,20 @@ pub(crate) enum Availability {
 /// The state of one node.
 #[derive(Clone, Debug)]
 pub(crate) struct EjectionState {
-    pub(crate) place: Availability,
+    pub(crate) availability: Availability,
     /// When the node last came in or went out.
     pub(crate) since: Instant,
     pub(crate) last_error: Option<String>,
     /// How often it was taken out.
     pub(crate) ejections: u64,
+    /// Answers in a row that reported an error of the node itself.
+    pub(crate) consecutive_errors: u32,
+    /// The node has answered no request since it was taken out.
+    pub(crate) is_half_open: bool,
     /// Returns in a row that were soon followed by a failed request.
     relapses: u32,
     /// The node does not return before this time.
-    rests_until: Instant,
+    open_until: Instant,
 }
 
 /// The effect of an answered probe.
@@ -63,13 +70,33 @@ pub(crate) enum Transition {
 impl EjectionState {
     /// A new node counts as healthy: the first request will find out.
     pub(crate) fn new(now: Instant) -> Self {
-        let (place, since, rests_until) = (Availability::In, now, now);
-        Self { place, since, last_error: None, ejections: 0, relapses: 0, rests_until }
+        let (availability, since, open_until) = (Availability::In, now, now);
+        Self {
+            availability,
+            since,
+            last_error: None,
+            ejections: 0,
+            consecutive_errors: 0,
+            is_half_open: false,
+            relapses: 0,
+            open_until,
+        }
     }
 
     /// Whether the node has returned since `begun`: an older request shows nothing about it now.
     pub(crate) fn is_back_since(&self, begun: Instant) -> bool {
-        self.place == Availability::In && begun < self.since
+        self.availability == Availability::In && begun < self.since
+    }
+
+    /// Records an answer without an error.
+    pub(crate) const fn request_answered(&mut self) {
+        (self.consecutive_errors, self.is_half_open) = (0, false);
+    }
+
+    /// Records an answer that reports an error of the node itself; returns whether there were too many.
+    pub(crate) const fn count_error(&mut self) -> bool {
+        self.consecutive_errors = self.consecutive_errors.saturating_add(1);
+        self.consecutive_errors >= CONSECUTIVE_ERRORS_MAX
     }
 
     /// Records a failed request; returns whether it took the node out.
@@ -78,7 +105,7 @@ impl EjectionState {
         let is_news = self.take_out(now, error);
         if is_news {
             self.relapses = if has_relapsed { self.relapses + 1 } else { 0 };
-            self.rests_until = now + rest(self.relapses);
+            self.open_until = now + rest(self.relapses);
         }
         is_news
     }
@@ -87,25 +114,25 @@ impl EjectionState {
     /// fail.
     pub(crate) fn probe_failed(&mut self, now: Instant, error: &str) -> bool {
         let is_news = self.take_out(now, error);
-        self.place = Availability::Down;
+        self.availability = Availability::Down;
         self.relapses = 0;
-        self.rests_until = now;
+        self.open_until = now;
         is_news
     }
 
     /// Records an answered probe. Only this brings a node back: an answer to a request may be the
     /// refusal of a node that is not ready. `last_error` stays, for status.
     pub(crate) fn probe_answered(&mut self, now: Instant) -> Transition {
-        let left = self.rests_until.saturating_duration_since(now);
-        match self.place {
+        let left = self.open_until.saturating_duration_since(now);
+        match self.availability {
             Availability::In => Transition::Nothing,
             Availability::Resting if !left.is_zero() => Transition::Nothing,
             Availability::Down if !left.is_zero() => {
-                self.place = Availability::Resting;
+                self.availability = Availability::Resting;
                 Transition::Rests(left)
             }
             Availability::Resting | Availability::Down => {
-                self.place = Availability::In;
+                self.availability = Availability::In;
                 Transition::Back(now - std::mem::replace(&mut self.since, now))
             }
         }
@@ -123,11 +150,12 @@ impl EjectionState {
 
     fn take_out(&mut self, now: Instant, error: &str) -> bool {
         self.last_error = Some(error.to_owned());
-        let was_in = self.place == Availability::In;
+        let was_in = self.availability == Availability::In;
         if was_in {
-            self.place = Availability::Down;
+            self.availability = Availability::Down;
             self.since = now;
             self.ejections += 1;
+            self.is_half_open = true;
         }
         was_in
     }
@@ -136,7 +164,7 @@ impl EjectionState {
 fn rest(relapses: u32) -> Duration {
     match relapses.checked_sub(1) {
         None => Duration::ZERO,
-        Some(doublings) => (REST_MIN * 2_u32.pow(doublings.min(8))).min(REST_MAX),
+        Some(doublings) => (OPEN_MIN * 2_u32.pow(doublings.min(8))).min(OPEN_MAX),
     }
 }
 
@@ -154,7 +182,7 @@ mod tests {
         assert!(node.request_failed(start + SECOND, "broke"));
         assert!(!node.request_failed(start + SECOND, "broke too"), "it is out already");
         assert_eq!(node.probe_answered(start + 3 * SECOND), Transition::Back(2 * SECOND));
-        assert_eq!((node.place, node.ejections), (Availability::In, 1));
+        assert_eq!((node.availability, node.ejections), (Availability::In, 1));
         assert!(node.is_back_since(start + 2 * SECOND) && !node.is_back_since(start + 4 * SECOND));
         assert_eq!(node.last_error.as_deref(), Some("broke too"));
     }
@@ -181,7 +209,7 @@ mod tests {
             node.request_failed(now, "no answer");
             let change = node.probe_answered(now);
             if let Transition::Rests(rest) = change {
-                assert_eq!(node.place, Availability::Resting);
+                assert_eq!(node.availability, Availability::Resting);
                 assert_eq!(node.probe_answered(now + rest / 2), Transition::Nothing);
                 now += rest;
                 assert_eq!(node.probe_answered(now), Transition::Back(rest));

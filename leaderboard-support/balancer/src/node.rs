@@ -1,6 +1,6 @@
 //! One node behind the balancer: whether it answers, and the requests that it is handling.
 
-use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -22,9 +22,6 @@ use crate::mux_slot::TrunkSlot;
 /// The log target of everything about nodes.
 const LOG: &str = "leaderboard_app::balancer::nodes";
 
-/// Errors in a row after which a node is taken out. A single one may be the fault of a request.
-pub(crate) const TROUBLES_MAX: u32 = 5;
-
 /// The number in a header.
 pub(crate) fn number(headers: &HeaderMap, name: &HeaderName) -> Option<u64> {
     headers.get(name)?.to_str().ok()?.parse().ok()
@@ -43,10 +40,6 @@ pub(crate) struct Node {
     has_left: watch::Sender<bool>,
     trunk_slot: TrunkSlot,
     ejection: Mutex<EjectionState>,
-    /// It has answered no request since it was taken out.
-    is_unproven: AtomicBool,
-    /// Answers in a row that reported an error of the node itself.
-    troubles: AtomicU32,
     /// Wakes the prober when a request has found the node down.
     went_down: Notify,
     /// Whether the last probe got no answer at all.
@@ -69,8 +62,6 @@ impl Node {
             has_left: watch::Sender::new(false),
             trunk_slot: TrunkSlot::new(connector.clone()),
             ejection: Mutex::new(EjectionState::new(Instant::now())),
-            is_unproven: AtomicBool::new(false),
-            troubles: AtomicU32::new(0),
             went_down: Notify::new(),
             silent: watch::Sender::new(false),
             waiting: AtomicUsize::new(0),
@@ -120,25 +111,25 @@ impl Node {
     }
 
     pub(crate) fn is_healthy(&self) -> bool {
-        self.ejection().place == Availability::In
+        self.ejection().availability == Availability::In
     }
 
     pub(crate) fn is_down(&self) -> bool {
-        self.ejection().place == Availability::Down
+        self.ejection().availability == Availability::Down
     }
 
     pub(crate) fn look(&self, now: Instant, slow_start: Duration) -> (Availability, u32) {
         let ejection = self.ejection();
-        match ejection.place {
+        match ejection.availability {
             Availability::In => (Availability::In, ejection.share(now, slow_start)),
-            place => (place, FIRST_SHARE),
+            out => (out, FIRST_SHARE),
         }
     }
 
     /// A node that was out gets one request at a time until it has answered one: probes show little
     /// about a node that hangs.
     pub(crate) fn is_on_trial(&self) -> bool {
-        self.is_unproven.load(Ordering::Relaxed) && self.waiting.load(Ordering::Relaxed) > 0
+        self.waiting.load(Ordering::Relaxed) > 0 && self.ejection().is_half_open
     }
 
     /// Records that a probe failed, and why.
@@ -151,7 +142,6 @@ impl Node {
         // A connection can be dead while new ones work, and TCP takes long to notice.
         self.trunk_slot.give_up();
         if is_news {
-            self.is_unproven.store(true, Ordering::Relaxed);
             warn!(target: LOG, node = %self.address, error, "node is down");
             self.went_down.notify_one();
         }
@@ -160,15 +150,16 @@ impl Node {
     /// Counts an answer that reports an error of the node itself. Its request began at `begun`.
     fn troubled(&self, begun: Instant, error: &str) {
         self.failures.fetch_add(1, Ordering::Relaxed);
-        if self.troubles.fetch_add(1, Ordering::Relaxed) + 1 >= TROUBLES_MAX {
+        let is_too_many = self.ejection().count_error();
+        if is_too_many {
             self.take_out(begun, error);
         }
     }
 
     /// Takes the node out because a request that began at `begun` failed.
     fn take_out(&self, begun: Instant, error: &str) {
-        self.troubles.store(0, Ordering::Relaxed);
         let mut ejection = self.ejection();
+        ejection.consecutive_errors = 0;
         if ejection.is_back_since(begun) {
             return; // The node has returned since then, on new connections.
         }
@@ -253,8 +244,11 @@ impl Node {
     /// A copy of everything, for status.
     pub(crate) fn snapshot(&self, slow_start: Duration) -> NodeSnapshot {
         let (ejection, now) = (self.ejection().clone(), Instant::now());
-        let share =
-            if ejection.place == Availability::In { ejection.share(now, slow_start) } else { 0 };
+        let share = if ejection.availability == Availability::In {
+            ejection.share(now, slow_start)
+        } else {
+            0
+        };
         NodeSnapshot {
             share: f64::from(share) / f64::from(rotation::WHOLE),
             since: ejection.since.elapsed(),
@@ -287,7 +281,7 @@ pub(crate) struct NodeSnapshot {
 
 impl NodeSnapshot {
     pub(crate) fn is_healthy(&self) -> bool {
-        self.ejection.place == Availability::In
+        self.ejection.availability == Availability::In
     }
 }
 
@@ -349,13 +343,7 @@ impl Try {
 
     /// Records that the node answered as it should.
     pub(crate) fn answered(&self) {
-        // Usually nothing changes, and a store would make other processors fetch the value again.
-        if self.node.troubles.load(Ordering::Relaxed) != 0 {
-            self.node.troubles.store(0, Ordering::Relaxed);
-        }
-        if self.node.is_unproven.load(Ordering::Relaxed) {
-            self.node.is_unproven.store(false, Ordering::Relaxed);
-        }
+        self.node.ejection().request_answered();
     }
 }
 

@@ -207,7 +207,7 @@ impl Nodes {
 mod tests {
     use leaderboard_app_http::headers::RAFT_NODE;
 
-    use super::super::node::TROUBLES_MAX;
+    use super::super::ejection::CONSECUTIVE_ERRORS_MAX;
     use super::*;
 
     fn nodes(count: u16) -> Nodes {
@@ -302,7 +302,7 @@ mod tests {
 
     /// Lets a node answer probes and fail requests until it has to rest.
     fn until_it_rests(node: &Arc<Node>) {
-        while node.snapshot(Duration::ZERO).ejection.place != Availability::Resting {
+        while node.snapshot(Duration::ZERO).ejection.availability != Availability::Resting {
             node.start_try().failed("no answer");
             node.mark_healthy();
         }
@@ -344,11 +344,11 @@ mod tests {
         let nodes = nodes(1);
         let node = &nodes.all()[0];
         for _ in 0..3 {
-            (1..TROUBLES_MAX).for_each(|_| node.start_try().troubled("500"));
+            (1..CONSECUTIVE_ERRORS_MAX).for_each(|_| node.start_try().troubled("500"));
             assert!(node.is_healthy());
             node.start_try().answered();
         }
-        (0..TROUBLES_MAX).for_each(|_| node.start_try().troubled("500"));
+        (0..CONSECUTIVE_ERRORS_MAX).for_each(|_| node.start_try().troubled("500"));
         assert!(!node.is_healthy());
         assert_eq!(node.snapshot(Duration::ZERO).failures, 17);
     }

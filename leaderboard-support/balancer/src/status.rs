@@ -183,7 +183,7 @@ impl Status {
             NodeStatus {
                 address: node.address().to_string(),
                 healthy: now.is_healthy(),
-                place: now.ejection.place,
+                place: now.ejection.availability,
                 share: now.share,
                 since_ms: milliseconds(now.since),
                 ejections: now.ejection.ejections,

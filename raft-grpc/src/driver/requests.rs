@@ -84,23 +84,18 @@ impl Driver {
             return;
         }
         if !self.state.reads.has_room(queued.len()) {
-            let refuse = |read| match read {
-                Read::Linearizable(waiter) | Read::Lease(waiter) | Read::AtLeast(_, waiter) => {
-                    waiter
-                }
-            };
-            let waiters = queued.drain(..).map(refuse).collect();
+            let waiters = queued.drain(..).map(|read| read.waiter).collect();
             return answer_reads(waiters, Err(ReadFailure::Busy));
         }
         let (mut linearizable, mut lease) = (Vec::new(), Vec::new());
-        for read in queued.drain(..) {
-            match read {
-                Read::Linearizable(waiter) => linearizable.push(waiter),
-                Read::Lease(waiter) => lease.push(waiter),
-                Read::AtLeast(index, waiter) if index <= self.state.applied => {
+        for Read { consistency, waiter } in queued.drain(..) {
+            match consistency {
+                Consistency::Linearizable => linearizable.push(waiter),
+                Consistency::Lease => lease.push(waiter),
+                Consistency::AtLeast(index) if index <= self.state.applied => {
                     answer_reads(vec![waiter], Ok(()));
                 }
-                Read::AtLeast(index, waiter) => {
+                Consistency::AtLeast(index) => {
                     self.state.reads.wait_for_apply(index, vec![waiter]);
                 }
             }

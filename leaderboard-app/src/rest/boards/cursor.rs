@@ -1,10 +1,12 @@
-//! Cursors: the end of a page of the ranking, as an opaque text that every node understands.
+//! Pages of a ranking, and cursors: the end of a page, as an opaque text that every node understands.
 //!
 //! A cursor contains a place in the order (score and tie-break), not a rank or a position in
 //! memory: any node can continue there, whatever has changed in between. It also contains the
 //! season, and the page's log index, so that the next page is not older, whichever node returns it.
 
-use leaderboard_app_state::ranking::standings::Place;
+use http::header::LINK;
+use http::{HeaderName, HeaderValue};
+use leaderboard_app_state::ranking::standings::{Place, Row, Scores};
 use leaderboard_app_state::types::{BoardId, Score};
 use raft_grpc::LogIndex;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
@@ -12,6 +14,28 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 const VERSION: u8 = 2;
 /// Version, score, sequence number, index, season, check.
 const BYTES: usize = 1 + 8 + 8 + 8 + 8 + 4;
+
+/// Up to `count` rows after a place, and the place of the last one if more follow.
+pub(super) fn page(
+    scores: Scores<'_>,
+    count: usize,
+    after: Option<Place>,
+) -> (Vec<Row<'_>>, Option<Place>) {
+    let mut rows: Vec<_> = match after {
+        None => scores.rows_at(0).take(count + 1).collect(),
+        Some(place) => scores.rows_after(place).take(count + 1).collect(),
+    };
+    let has_next = rows.len() > count;
+    rows.truncate(count);
+    let end = rows.last().filter(|_| has_next).map(|row| row.place);
+    (rows, end)
+}
+
+/// The header that leads to the next page.
+pub(super) fn link_to(next: &str) -> (HeaderName, HeaderValue) {
+    let link = HeaderValue::try_from(format!("<{next}>; rel=\"next\""));
+    (LINK, link.expect("it is percent-encoded"))
+}
 
 /// The contents of a cursor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -123,14 +123,11 @@ pub(super) async fn import(api: Arc<Api>, request: Request) -> Result<Response, 
         let change = Change::Submit { board: name, season, scores: scores.collect() };
         let decided = writing.part(part).propose(&api, &change).await;
         let decided = decided.map_err(|problem| stopped(problem, counted, has_key))?;
-        let outcomes = match &decided.replies.outcomes {
-            Ok(outcomes) => outcomes,
-            Err(refusal) => {
-                // The same request would be refused again, or count twice.
-                return Err(decided.refused(stopped(problem_of(*refusal, &board), counted, false)));
-            }
-        };
-        for (row, outcome) in rows.iter().zip(outcomes) {
+        if let Some(refusal) = decided.replies.single() {
+            // The same request would be refused again, or count twice.
+            return Err(decided.refused(stopped(problem_of(refusal, &board), counted, false)));
+        }
+        for (row, outcome) in rows.iter().zip(decided.replies.per_score()) {
             match outcome {
                 Outcome::Added(_) | Outcome::NotImproved(_) => counted += 1,
                 refusal => {

@@ -2,8 +2,7 @@
 
 use std::sync::Arc;
 
-use http::header::LINK;
-use http::{HeaderName, HeaderValue, StatusCode};
+use http::StatusCode;
 use leaderboard_app_http::body::{Request, Response};
 use leaderboard_app_http::openapi::Document;
 use leaderboard_app_http::routes;
@@ -90,18 +89,12 @@ fn invalid_cursor() -> Problem {
 
 /// A page, and a link to the next one, which contains `in_link`.
 fn page(view: View<'_>, rows: usize, after: Option<Place>, in_link: &str) -> Response {
-    // One more row than requested shows whether there is a next page.
-    let mut page: Vec<Row<'_>> = match after {
-        None => view.scores.rows_at(0).take(rows + 1).collect(),
-        Some(place) => view.scores.rows_after(place).take(rows + 1).collect(),
-    };
-    let has_next = page.len() > rows;
-    page.truncate(rows);
-    let next = page.last().filter(|_| has_next).map(|last| {
+    let (page, end) = cursor::page(view.scores, rows, after);
+    let next = end.map(|end| {
         let encode = |text| utf8_percent_encode(text, PLAIN);
         // By the season's own name, so that the next page still exists when another week has begun.
         let season = view.season.map(|season| format!("&season={}", encode(season)));
-        let cursor = Cursor::new(last.place, view.season, view.index);
+        let cursor = Cursor::new(end, view.season, view.index);
         let cursor = cursor::encode(view.board.id(), cursor);
         let season = season.unwrap_or_default();
         // Relative, because a proxy may have the service below any path.
@@ -109,14 +102,8 @@ fn page(view: View<'_>, rows: usize, after: Option<Place>, in_link: &str) -> Res
     });
     let window = Window::of(view, page.into_iter());
     let mut response = json(&Page { window, next: next.as_deref() });
-    response.headers_mut().extend(next.as_deref().map(link_to));
+    response.headers_mut().extend(next.as_deref().map(cursor::link_to));
     response
-}
-
-/// The header that leads to the next page.
-pub(super) fn link_to(next: &str) -> (HeaderName, HeaderValue) {
-    let link = HeaderValue::try_from(format!("<{next}>; rel=\"next\""));
-    (LINK, link.expect("it is percent-encoded"))
 }
 
 /// `GET /v1/boards/{board}/ranks`: the rows from one rank to another, both included.

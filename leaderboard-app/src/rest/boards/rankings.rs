@@ -3,8 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use http::header::LINK;
-use http::{HeaderValue, StatusCode};
+use http::StatusCode;
 use leaderboard_app_http::body::{Request, Response};
 use leaderboard_app_http::openapi::Document;
 use leaderboard_app_http::routes;
@@ -133,20 +132,12 @@ fn page(
     after: Option<Place>,
     in_link: &str,
 ) -> Response {
-    // One more row than requested shows whether there is a next page.
-    let mut page: Vec<Row<'_>> = match after {
-        None => board.all_time().rows_at(0).take(rows + 1).collect(),
-        Some(place) => board.all_time().rows_after(place).take(rows + 1).collect(),
-    };
-    let has_next = page.len() > rows;
-    page.truncate(rows);
-    let mut response = json(&page.iter().copied().map(RowJson::from).collect::<Vec<_>>());
-    if let (true, Some(last)) = (has_next, page.last()) {
-        let cursor = cursor::encode(board.id(), Cursor::new(last.place, None, index));
-        let link = format!("<player_rankings?limit={rows}&cursor={cursor}{in_link}>; rel=\"next\"");
-        let link = HeaderValue::try_from(link).expect("digits and letters make a header");
-        response.headers_mut().insert(LINK, link);
-    }
+    let (page, end) = cursor::page(board.all_time(), rows, after);
+    let mut response = json(&page.into_iter().map(RowJson::from).collect::<Vec<_>>());
+    response.headers_mut().extend(end.map(|end| {
+        let cursor = cursor::encode(board.id(), Cursor::new(end, None, index));
+        cursor::link_to(&format!("player_rankings?limit={rows}&cursor={cursor}{in_link}"))
+    }));
     response
 }
 

@@ -265,10 +265,10 @@ async fn submit_several(
     }
     let decided =
         writing.propose(api, &Change::Submit { board: board.as_str(), season, scores }).await?;
-    let mut outcomes = match &decided.replies.outcomes {
-        Ok(outcomes) => outcomes.iter().copied(),
-        Err(refusal) => return Err(decided.refused(problem_of(*refusal, board))),
-    };
+    if let Some(refusal) = decided.replies.single() {
+        return Err(decided.refused(problem_of(refusal, board)));
+    }
+    let mut outcomes = decided.replies.per_score().iter().copied();
     let results = rows.iter().map(|row| match row {
         Ok(sent) => {
             let outcome = outcomes.next().unwrap_or(Outcome::Unreadable);

@@ -12,9 +12,8 @@ use leaderboard_app_state::board::Submission;
 use leaderboard_app_state::idempotency::{Idempotency, IdempotencyKey};
 use leaderboard_app_state::log::change::Change;
 use leaderboard_app_state::log::command::{AddVote, Command};
-use leaderboard_app_state::reply::{Outcome, Reply};
+use leaderboard_app_state::reply::{Outcome, Receipt};
 use leaderboard_app_state::types::{BoardId, Player, Score};
-use raft_grpc::LogPosition;
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::json;
@@ -23,9 +22,8 @@ use super::names;
 use crate::rest::support::api::Api;
 use crate::rest::support::params::Params;
 use crate::rest::support::problem::{Code, Problem};
-use crate::rest::support::request::{Deadline, Media};
-use crate::rest::support::response::{json, mark_replayed, reflects};
-use crate::rest::support::{memory, request};
+use crate::rest::support::request::{self, Media};
+use crate::rest::support::write::Writing;
 
 /// The score of a vote that sets none.
 const DEFAULT_SCORE: i64 = 1;
@@ -45,38 +43,38 @@ pub(crate) async fn add_vote(api: Arc<Api>, request: Request) -> Result<Response
         let detail = "/add_vote has no entity tag; use `POST /v1/boards/default/scores`.";
         return Err(Problem::refused(Code::ConditionFailed, detail));
     }
-    let (mut vote, deadline) = read_vote(request, api.request_timeout).await?;
-    vote.player = names::for_one(&api, deadline, vote.player).await?;
+    let (mut vote, writing) = read_vote(request, api.request_timeout).await?;
+    vote.player = names::for_one(&api, writing.deadline, vote.player).await?;
     let fingerprint = vote.fingerprint();
     if let Some(idempotency) = &mut vote.idempotency {
         idempotency.fingerprint = fingerprint;
     }
-    let has_key = vote.idempotency.is_some();
-    let player = vote.player.clone();
-    let score = Submission { player: player.as_str(), score: vote.delta, metadata: None };
+    let score = Submission { player: vote.player.as_str(), score: vote.delta, metadata: None };
     let change = Change::Submit { board: vote.board.as_str(), season: None, scores: vec![score] };
-    let key = vote.idempotency.as_ref().map(|idempotency| &idempotency.key);
-    let _admitted = memory::admit(&api, &change, key, deadline).await?;
-    let command = Command::AddVote(vote).encode();
-    let applied = api.raft.propose_within(command, deadline.left()).await;
-    let applied = applied.map_err(|error| Problem::of_write(&error, has_key))?;
-    let reply = Reply::decode(&applied.response);
-    let reply = reply.map_err(|error| Problem::unreadable_reply(error, has_key))?;
-    answer(&player, reply).map_err(|refusal| refusal.recorded_if(has_key))
+    let command = Command::AddVote(vote.clone()).encode();
+    let decided = writing.propose_as(&api, &change, command, true).await?;
+    match decided.outcome() {
+        Outcome::Added(Receipt { score, rank, .. }) => Ok(decided.answer(&Added {
+            player: vote.player.as_str(),
+            score: score.get(),
+            rank,
+            index: decided.position().index.0,
+        })),
+        refusal => Err(decided.refused(refused(&vote.player, refusal))),
+    }
 }
 
-/// Parses a vote and its deadline; `timeout` is for requests that set none.
+/// Parses a vote and its options; `timeout` is for requests that set none.
 pub(crate) async fn read_vote(
     request: Request,
     timeout: Duration,
-) -> Result<(AddVote, Deadline), Problem> {
+) -> Result<(AddVote, Writing), Problem> {
     let (head, body) = request.into_parts();
-    let deadline = Deadline::of(&head.headers, timeout)?;
-    let key = request::idempotency_key(&head.headers)?;
+    let writing = Writing::begin(&head.headers, timeout)?;
     let media = Media::of(&head.headers)?;
     let mut params = Params::new(&["player", "score"]);
     params.add_query(head.uri.query())?;
-    let body = request::read_body(&head.headers, body, deadline).await?;
+    let body = request::read_body(&head.headers, body, writing.deadline).await?;
     match media {
         Media::Json => params.add_json(&body)?,
         Media::Form => params.add_form(&body)?,
@@ -88,7 +86,7 @@ pub(crate) async fn read_vote(
             ));
         }
     }
-    Ok((vote_of(params, key)?, deadline))
+    Ok((vote_of(params, writing.key.clone())?, writing))
 }
 
 fn vote_of(mut params: Params, key: Option<IdempotencyKey>) -> Result<AddVote, Problem> {
@@ -112,27 +110,8 @@ pub(crate) fn player_of(params: &mut Params) -> Result<Option<Player>, Problem> 
         .map_err(|error| Problem::refused(Code::InvalidName, format!("`player` {error}.")))
 }
 
-fn answer(player: &Player, reply: Reply) -> Result<Response, Problem> {
-    let Reply { position, replayed, outcome } = reply;
-    let receipt = match outcome {
-        Outcome::Added(receipt) => receipt,
-        refusal => return Err(refused(player, refusal, position, replayed)),
-    };
-    let mut response = json(&Added {
-        player: player.as_str(),
-        score: receipt.score.get(),
-        rank: receipt.rank,
-        index: position.index.0,
-    });
-    reflects(&mut response, position);
-    if replayed {
-        mark_replayed(&mut response);
-    }
-    Ok(response)
-}
-
 /// The refusal of the state machine; nothing was added.
-fn refused(player: &Player, why: Outcome, position: LogPosition, replayed: bool) -> Problem {
+fn refused(player: &Player, why: Outcome) -> Problem {
     let (code, detail) = match why {
         Outcome::OutOfBounds { score, delta } => (
             Code::ScoreOutOfBounds,
@@ -148,10 +127,10 @@ fn refused(player: &Player, why: Outcome, position: LogPosition, replayed: bool)
             // Nodes of a newer version may have understood the command.
             let why = "This node does not understand the command: the nodes run different \
                 versions. Upgrade them all";
-            return Problem::unknown(Code::Internal, why, false).decided_at(position, replayed);
+            return Problem::unknown(Code::Internal, why, false);
         }
     };
-    Problem::refused(code, detail).decided_at(position, replayed)
+    Problem::refused(code, detail)
 }
 
 pub(crate) fn describe(document: &mut Document) {

@@ -25,7 +25,7 @@ use super::{etag, memory, request};
 
 /// The options that all changes have in common.
 pub(crate) struct Writing {
-    key: Option<IdempotencyKey>,
+    pub(crate) key: Option<IdempotencyKey>,
     condition: Condition,
     pub(crate) deadline: Deadline,
 }
@@ -108,6 +108,17 @@ impl Writing {
     /// Proposes the change, and waits until it is committed and applied.
     pub(crate) async fn propose(&self, api: &Api, change: &Change<'_>) -> Result<Decided, Problem> {
         let (command, records_refusal) = self.command(api, change)?;
+        self.propose_as(api, change, command, records_refusal).await
+    }
+
+    /// Proposes a `command` that encodes the change.
+    pub(crate) async fn propose_as(
+        &self,
+        api: &Api,
+        change: &Change<'_>,
+        command: Bytes,
+        records_refusal: bool,
+    ) -> Result<Decided, Problem> {
         let _admitted = memory::admit(api, change, self.key.as_ref(), self.deadline).await?;
         self.decide(api, command, records_refusal).await
     }
@@ -126,7 +137,7 @@ impl Writing {
         }
         let command = change.encode_v3(self.key.as_ref(), &self.condition, Some(refusal));
         let decided = self.decide(api, command, true).await?;
-        match decided.replies.outcomes == Err(Outcome::Refused(refusal)) {
+        match decided.replies.single() == Some(Outcome::Refused(refusal)) {
             true => Err(decided.refused(problem)),
             false => Ok(decided),
         }
@@ -210,17 +221,19 @@ impl Decided {
         self.replies.position
     }
 
+    /// The outcome of a change that submits at most one score.
+    pub(crate) fn outcome(&self) -> Outcome {
+        let first = || self.replies.per_score().first().copied();
+        self.replies.single().or_else(first).unwrap_or(Outcome::Unreadable)
+    }
+
     /// The result of `take` for the only outcome, or the refusal that it returns.
     pub(crate) fn only<T>(
         &self,
         board: &BoardId,
         take: impl FnOnce(Outcome) -> Result<T, Outcome>,
     ) -> Result<T, Problem> {
-        let outcome = match &self.replies.outcomes {
-            Err(outcome) => *outcome,
-            Ok(outcomes) => outcomes.first().copied().unwrap_or(Outcome::Unreadable),
-        };
-        take(outcome).map_err(|refusal| self.refused(problem_of(refusal, board)))
+        take(self.outcome()).map_err(|refusal| self.refused(problem_of(refusal, board)))
     }
 
     /// The refusal, with its log position.

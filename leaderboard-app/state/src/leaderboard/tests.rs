@@ -136,7 +136,7 @@ fn veto_after_the_change_was_made_gets_the_first_answer() {
     for veto in [None, Some(Refusal::TooManyBoards)] {
         let command = set.encode_v3(Some(&key), ALWAYS, veto);
         let replies = leaderboard.apply_change(at(1), Timestamp(1), &command);
-        assert_eq!(replies.outcomes, Err(Outcome::BoardCreated));
+        assert_eq!(replies.single(), Some(Outcome::BoardCreated));
     }
 }
 
@@ -146,12 +146,12 @@ fn refused_change_of_version_2_is_decided_anew() {
     let mut leaderboard = Leaderboard::default();
     let remove = Change::RemovePlayer { board: None, player: "a" };
     let refused = change(&mut leaderboard, 1, Some("k"), ALWAYS, &remove);
-    assert_eq!(refused.outcomes, Err(Outcome::Refused(Refusal::UnknownPlayer)));
+    assert_eq!(refused.single(), Some(Outcome::Refused(Refusal::UnknownPlayer)));
     change(&mut leaderboard, 2, None, ALWAYS, &scores("default", &[("a", 1)]));
     let removed = change(&mut leaderboard, 3, Some("k"), ALWAYS, &remove);
     assert_eq!(
-        (removed.replayed, removed.outcomes),
-        (false, Err(Outcome::PlayerRemoved { boards: 1 }))
+        (removed.replayed, removed.single()),
+        (false, Some(Outcome::PlayerRemoved { boards: 1 }))
     );
 }
 
@@ -210,7 +210,7 @@ fn several_scores_take_no_place_among_the_keys_of_single_ones() {
     for other in [&rows[..1], &rows[1..]] {
         let other = scores("default", other);
         let refused = change(&mut leaderboard, 51, Some("import"), ALWAYS, &other);
-        assert_eq!(refused.outcomes, Err(Outcome::KeyReused));
+        assert_eq!(refused.single(), Some(Outcome::KeyReused));
     }
     let refused = apply(&mut leaderboard, 52, vote("a", 5, Some("import")));
     assert_eq!(refused.outcome, Outcome::KeyReused);
@@ -255,7 +255,7 @@ fn a_change_is_made_only_in_the_state_in_which_it_is_wanted() {
         assert_eq!(outcomes, failed);
     }
     let removed = change(&mut leaderboard, 11, Some("l"), &Condition::Exists, &delete);
-    assert_eq!(removed.outcomes, Err(Outcome::BoardDeleted));
+    assert_eq!(removed.single(), Some(Outcome::BoardDeleted));
 }
 
 #[test]
@@ -334,7 +334,7 @@ fn boards_come_and_go() {
     let mut apply = |change: Change<'_>| {
         index += 1;
         let command = change.encode(None);
-        leaderboard.apply_change(at(index), Timestamp(index), &command).outcomes.unwrap_err()
+        leaderboard.apply_change(at(index), Timestamp(index), &command).single().unwrap()
     };
     let set = |presence| Change::SetBoard { board: "b", presence, rules: RulesChange::default() };
     assert_eq!(apply(set(Presence::Present)), Outcome::UnknownBoard);
@@ -363,7 +363,7 @@ fn a_player_goes_from_all_boards() {
     }
     let remove = Change::RemovePlayer { board: None, player: "a" }.encode(None);
     let removed = leaderboard.apply_change(at(3), Timestamp(3), &remove);
-    assert_eq!(removed.outcomes, Err(Outcome::PlayerRemoved { boards: 2 }));
+    assert_eq!(removed.single(), Some(Outcome::PlayerRemoved { boards: 2 }));
     assert!(leaderboard.boards().all(|board| board.all_time().is_empty()));
 }
 
