@@ -4,4 +4,4 @@
 
 use libfuzzer_sys::fuzz_target;
 
-fuzz_target!(|input: &[u8]| leaderboard_app::hostile::requests(input));
+fuzz_target!(|input: &[u8]| leaderboard_app::fuzz::requests(input));

@@ -5,4 +5,4 @@
 
 use libfuzzer_sys::fuzz_target;
 
-fuzz_target!(|input: &[u8]| raft_grpc::hostile::bytes(input));
+fuzz_target!(|input: &[u8]| raft_grpc::fuzz::bytes(input));

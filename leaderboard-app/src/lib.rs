@@ -18,9 +18,9 @@
 pub mod cli;
 mod feeds;
 mod files;
-#[cfg(any(test, fuzzing))]
+#[cfg(any(test, feature = "fuzz"))]
 #[doc(hidden)]
-pub mod hostile;
+pub mod fuzz;
 mod member_metadata;
 pub mod node;
 mod rest;

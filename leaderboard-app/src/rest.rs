@@ -22,7 +22,7 @@ use tracing::{Instrument as _, debug, debug_span};
 
 mod admin;
 mod boards;
-#[cfg(any(test, fuzzing))]
+#[cfg(any(test, feature = "fuzz"))]
 pub(crate) mod fuzz;
 mod openapi;
 pub(crate) mod starting;

@@ -118,13 +118,13 @@ mod cluster_time;
 mod config;
 mod driver;
 mod error;
+#[cfg(any(test, feature = "fuzz"))]
+#[doc(hidden)]
+pub mod fuzz;
 mod groups;
 pub mod guide;
 mod handle;
 mod host;
-#[cfg(any(test, fuzzing))]
-#[doc(hidden)]
-pub mod hostile;
 mod inbox;
 mod io;
 mod links;

@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
-use leaderboard_app::command::{AddVote, Command};
-use leaderboard_app::idempotency::{
+use leaderboard_app_state::idempotency::{
     Decision, Idempotency, IdempotencyKey, IdempotencyTable, Known, Limits,
 };
-use leaderboard_app::leaderboard::Leaderboard;
-use leaderboard_app::reply::{Outcome, Receipt};
-use leaderboard_app::types::{BoardId, Player, Score};
-use raft_grpc::{LogIndex, LogPosition, StateMachine as _, Term, Timestamp};
+use leaderboard_app_state::leaderboard::Leaderboard;
+use leaderboard_app_state::log::command::{AddVote, Command};
+use leaderboard_app_state::reply::{Outcome, Receipt};
+use leaderboard_app_state::types::{BoardId, Player, Score};
+use raft_state_machine::{LogIndex, LogPosition, StateMachine as _, Term, Timestamp};
 use rustix::time::{ClockId, clock_gettime};
 
 use crate::work::{mix, processor_nanos, resident, time};

@@ -6,19 +6,18 @@
 
 mod keys;
 mod ours;
-mod redis;
 mod rivals;
 mod work;
 
 use std::process::Command;
 
-use work::{Figure, Side, figures};
+use work::{Figure, figures};
 
 /// The same allocator as in the `leaderboard` program.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-const SIDES: [&str; 4] = ["ours", "indexset", "BTreeMap", "Redis"];
+const SIDES: [&str; 3] = ["ours", "indexset", "BTreeMap"];
 
 fn main() {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
@@ -42,7 +41,6 @@ fn measure(side: &str, players: u64) {
         "ours" => figures::<ours::Ours>(players),
         "indexset" => figures::<rivals::Board<rivals::IndexSet>>(players),
         "BTreeMap" => figures::<rivals::Board<rivals::Std>>(players),
-        "Redis" => figures::<redis::Redis>(players),
         _ => panic!("there is no side `{side}`"),
     };
     for Figure { name, value } in figures {

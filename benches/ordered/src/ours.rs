@@ -5,10 +5,10 @@ use std::hint::black_box;
 use std::time::Duration;
 
 use bytes::Bytes;
-use leaderboard_app::command::{AddVote, Command};
-use leaderboard_app::leaderboard::Leaderboard;
-use leaderboard_app::types::{BoardId, Player, Score};
-use raft_grpc::{LogIndex, LogPosition, StateMachine as _, Term, Timestamp};
+use leaderboard_app_state::leaderboard::Leaderboard;
+use leaderboard_app_state::log::command::{AddVote, Command};
+use leaderboard_app_state::types::{BoardId, Player, Score};
+use raft_state_machine::{LogIndex, LogPosition, StateMachine as _, Term, Timestamp};
 
 use crate::work::{Name, Side, time};
 

@@ -6,17 +6,14 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Parser;
-
 use load::{Failure, Work};
 use report::Pass;
+use service_bench::{load, ours, servers};
 use side::Side;
 
 mod etcd;
-mod load;
-mod ours;
 mod overload;
 mod report;
-mod servers;
 mod side;
 
 /// The leaderboard beside etcd.
@@ -44,7 +41,7 @@ struct Options {
     #[arg(long)]
     alone: bool,
     /// Where the logs are; the target directory must lie on a real disk
-    #[arg(long, default_value = "target")]
+    #[arg(long, default_value = "../target")]
     dir: PathBuf,
     /// Only this: ten times as many clients as are enough, for 30 seconds
     #[arg(long)]
@@ -138,7 +135,8 @@ async fn compare_memory(options: &Options) -> Result<(), Failure> {
             left = left.saturating_sub(outcome.answers());
         }
         let memory = side.servers.memory().into_iter();
-        let memory: Vec<_> = memory.map(|(name, now, peak)| format!("{name} {now} ({peak})")).collect();
+        let memory: Vec<_> =
+            memory.map(|(name, now, peak)| format!("{name} {now} ({peak})")).collect();
         println!("  {}: {}", side.name, memory.join(", "));
     }
     Ok(())

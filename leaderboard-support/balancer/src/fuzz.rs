@@ -1,4 +1,4 @@
-//! Fuzzing of the requests that the balancer would forward, without any nodes: see `leaderboard_app::hostile`.
+//! Fuzzing of the requests that the balancer would forward, without any nodes: see `leaderboard_app::fuzz`.
 
 use std::cell::Cell;
 use std::net::{Ipv4Addr, SocketAddr};

@@ -36,7 +36,7 @@ mod counters;
 mod ejection;
 mod failover;
 mod forward;
-#[cfg(any(feature = "fuzz", fuzzing))]
+#[cfg(feature = "fuzz")]
 pub mod fuzz;
 mod health;
 mod launcher;

@@ -8,7 +8,7 @@ use raft_wal::sim::SimDisk;
 
 use super::*;
 use crate::error::Fatal;
-use crate::hostile::identity_of;
+use crate::fuzz::identity_of;
 use crate::node::testing::{Count, Hanging, config, in_a_runtime_that_ends};
 
 fn id(id: u64) -> NodeId {

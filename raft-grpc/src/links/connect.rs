@@ -343,7 +343,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn connect_without_an_answer_of_dns_names_dns() {
-        let mut identity = crate::hostile::identity_of("c", 1, &[1, 2], 0);
+        let mut identity = crate::fuzz::identity_of("c", 1, &[1, 2], 0);
         identity.resolver =
             raft_env::resolver::Resolver::with_lookup(CONNECT_TIMEOUT, |_| std::future::pending());
         let peer = NodeId::new(2).unwrap();

@@ -2,4 +2,3 @@
 
 mod sim_chances;
 mod sim_disk;
-mod sim_model;

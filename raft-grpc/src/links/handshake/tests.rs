@@ -4,7 +4,7 @@ use futures_util::FutureExt as _;
 use raft_core::{LogIndex, Membership};
 
 use super::*;
-use crate::hostile::identity_of;
+use crate::fuzz::identity_of;
 use crate::links::convert::Malformed;
 
 fn id(id: u64) -> NodeId {

@@ -1,7 +1,7 @@
 //! Which nodes have links, and for how long.
 
 use super::*;
-use crate::hostile::identity_of;
+use crate::fuzz::identity_of;
 
 fn id(id: u64) -> NodeId {
     NodeId::new(id).unwrap()

@@ -12,7 +12,7 @@ use tonic::Code;
 use tonic::transport::Channel;
 
 use super::*;
-use crate::hostile::identity_of;
+use crate::fuzz::identity_of;
 use crate::inbox::pending::Failure;
 use crate::links::connect::connect;
 use crate::links::convert::answer_from_wire;

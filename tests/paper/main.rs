@@ -19,37 +19,22 @@
 //!
 //! Where the design departs from the text, the test says so and why that is safe.
 //!
-//! Most tests use a single node on a stand (`paper/stand.rs`) and play all other nodes; some use a
-//! few nodes in a room (`paper/room.rs`). The golden scripts (`golden/`) have whole traces, Figures
-//! 7 and 8 among them; the simulation has chance and faults.
+//! Most tests use a single node (`test_node`) and play all other nodes; some use a few nodes
+//! (`test_cluster`). The golden scripts (`golden/`) have whole traces, Figures 7 and 8 among them;
+//! the simulation has chance and faults.
 
-#[path = "paper/own_leaders.rs"]
 mod own_leaders;
-#[path = "paper/own_rules.rs"]
 mod own_rules;
-#[path = "paper/room.rs"]
 mod room;
-#[path = "paper/s5_elections.rs"]
 mod s5_elections;
-#[path = "paper/s5_replication.rs"]
 mod s5_replication;
-#[path = "paper/s5_safety.rs"]
 mod s5_safety;
-#[path = "paper/s6_membership.rs"]
 mod s6_membership;
-#[path = "paper/s7_install.rs"]
 mod s7_install;
-#[path = "paper/s7_snapshots.rs"]
 mod s7_snapshots;
-#[path = "paper/stand.rs"]
 mod stand;
-#[path = "paper/thesis_3_10_transfer.rs"]
 mod thesis_3_10_transfer;
-#[path = "paper/thesis_4_membership.rs"]
 mod thesis_4_membership;
-#[path = "paper/thesis_6_4_reads.rs"]
 mod thesis_6_4_reads;
-#[path = "paper/thesis_9_6_prevote.rs"]
 mod thesis_9_6_prevote;
-#[path = "paper/words.rs"]
 mod words;

@@ -7,20 +7,12 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use clap::Parser;
-
 use load::{Client, Failure, Outcome, Work, run};
 use ours::Connection;
 use servers::{Servers, free_addresses, listens};
+use service_bench::{load, ours, servers};
 
 mod haproxy;
-#[path = "../../service/src/load.rs"]
-#[allow(dead_code, reason = "shared with another benchmark, which uses all of it")]
-mod load;
-#[path = "../../service/src/ours.rs"]
-mod ours;
-#[path = "../../service/src/servers.rs"]
-#[allow(dead_code, reason = "shared with another benchmark, which uses all of it")]
-mod servers;
 
 /// The balancer beside HAProxy, and beside none.
 #[derive(Debug, Parser)]
@@ -44,7 +36,7 @@ struct Options {
     #[arg(long)]
     only: Option<String>,
     /// Where the logs are; the target directory must lie on a real disk
-    #[arg(long, default_value = "target")]
+    #[arg(long, default_value = "../target")]
     dir: PathBuf,
 }
 

@@ -1,0 +1,5 @@
+//! The clients and servers that the comparisons with etcd and with HAProxy share.
+
+pub mod load;
+pub mod ours;
+pub mod servers;
