@@ -33,7 +33,7 @@ const KILL_WINDOW: Duration = Duration::from_secs(3);
 /// The time to measure after the end of a restarted node.
 const RESTART_WINDOW: Duration = Duration::from_millis(500);
 /// The timeout for a restarted node to follow the leader.
-const PATIENCE: Duration = Duration::from_secs(30);
+const REJOIN_TIMEOUT: Duration = Duration::from_secs(30);
 
 fn main() -> ExitCode {
     let mut arguments = std::env::args_os().skip(1).peekable();
@@ -45,7 +45,7 @@ fn main() -> ExitCode {
     let arguments: Vec<String> = arguments.filter_map(|text| text.into_string().ok()).collect();
     let rolling = arguments.iter().any(|word| word == "rolling");
     let times = arguments.iter().find_map(|text| text.parse().ok()).unwrap_or(TIMES);
-    let how = if rolling { How::Restarted } else { How::Killed };
+    let how = if rolling { Disruption::Restarted } else { Disruption::Killed };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     match runtime.map_err(Into::into).and_then(|runtime| runtime.block_on(measure(how, times))) {
         Ok(()) => ExitCode::SUCCESS,
@@ -58,7 +58,7 @@ fn main() -> ExitCode {
 
 /// The disturbance of a node.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum How {
+enum Disruption {
     /// The leader is killed with SIGKILL.
     Killed,
     /// Each node in turn is restarted with SIGTERM.
@@ -67,27 +67,30 @@ enum How {
 
 /// The answers to the clients.
 #[derive(Default)]
-struct Seen {
+struct ClientStats {
     acknowledged: Vec<Instant>,
     /// The number of answers other than an acknowledgement.
     failed: usize,
 }
 
-async fn measure(how: How, times: usize) -> Result<()> {
+async fn measure(how: Disruption, times: usize) -> Result<()> {
     let logs = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join("failover");
     std::fs::create_dir_all(&logs)?;
     let mut cluster = Cluster::start(&logs).await?;
-    let seen = Rc::new(RefCell::new(Seen::default()));
+    let seen = Rc::new(RefCell::new(ClientStats::default()));
     let clients = LocalSet::new();
     for client in 0..CLIENTS {
-        clients.spawn_local(keep_voting(cluster.address(), client, seen.clone()));
+        clients.spawn_local(run_client(cluster.address(), client, seen.clone()));
     }
-    let gaps = clients.run_until(disturb(&mut cluster, how, times, &seen)).await?;
+    let gaps = clients.run_until(measure_disruptions(&mut cluster, how, times, &seen)).await?;
     let by_leaders = gaps.iter().filter(|(led, _)| *led).map(|(_, gap)| *gap);
-    tell(if how == How::Killed { "kills" } else { "restarts of leaders" }, by_leaders.collect());
-    if how == How::Restarted {
+    print_gaps(
+        if how == Disruption::Killed { "kills" } else { "restarts of leaders" },
+        by_leaders.collect(),
+    );
+    if how == Disruption::Restarted {
         let others = gaps.iter().filter(|(led, _)| !led).map(|(_, gap)| *gap);
-        tell("restarts of followers", others.collect());
+        print_gaps("restarts of followers", others.collect());
         println!("{} requests failed", seen.borrow().failed);
     }
     Ok(())
@@ -95,27 +98,27 @@ async fn measure(how: How, times: usize) -> Result<()> {
 
 /// For each disturbance: whether the node was the leader, and the longest time without an
 /// acknowledgement.
-async fn disturb(
+async fn measure_disruptions(
     cluster: &mut Cluster,
-    how: How,
+    how: Disruption,
     times: usize,
-    seen: &RefCell<Seen>,
+    seen: &RefCell<ClientStats>,
 ) -> Result<Vec<(bool, Duration)>> {
     let mut gaps = Vec::new();
     let nodes = cluster.ids().count();
-    let count = if how == How::Killed { times } else { times * nodes };
+    let count = if how == Disruption::Killed { times } else { times * nodes };
     for time in 0..count {
-        let leader = settled_leader(cluster).await?;
-        let node = if how == How::Killed { leader } else { time % nodes + 1 };
+        let leader = wait_for_stable_leader(cluster).await?;
+        let node = if how == Disruption::Killed { leader } else { time % nodes + 1 };
         seen.borrow_mut().acknowledged.clear();
         sleep(Duration::from_millis(100)).await;
         let begun = Instant::now();
         let window = match how {
-            How::Killed => {
+            Disruption::Killed => {
                 cluster.kill(node).await?;
                 KILL_WINDOW
             }
-            How::Restarted => {
+            Disruption::Restarted => {
                 let code = cluster.stop(node).await?;
                 if code != Some(0) {
                     return Err(format!("node {node} ended with {code:?}").into());
@@ -137,7 +140,7 @@ fn millis(gap: Duration) -> f64 {
     gap.as_secs_f64() * 1e3
 }
 
-fn tell(what: &str, mut gaps: Vec<Duration>) {
+fn print_gaps(what: &str, mut gaps: Vec<Duration>) {
     gaps.sort_unstable();
     let at = |share: f64| {
         gaps.get(((gaps.len().saturating_sub(1)) as f64 * share).round() as usize)
@@ -156,12 +159,12 @@ fn tell(what: &str, mut gaps: Vec<Duration>) {
 
 /// Adds scores one after the other, each with its own key, and repeats each until it is
 /// acknowledged.
-async fn keep_voting(balancer: SocketAddr, client: usize, seen: Rc<RefCell<Seen>>) {
+async fn run_client(balancer: SocketAddr, client: usize, seen: Rc<RefCell<ClientStats>>) {
     let (http, player) = (Client::new(), format!("player-{client}"));
     for number in 0_u64.. {
         let key = Some(format!("failover-{client}-{number}"));
         let vote = Vote { player: player.clone(), score: 1, key };
-        while !matches!(http.vote(balancer, &vote).await, Ok(Outcome::Acknowledged)) {
+        while !matches!(http.add_score(balancer, &vote).await, Ok(Outcome::Acknowledged)) {
             seen.borrow_mut().failed += 1;
             sleep(Duration::from_millis(5)).await;
         }
@@ -182,8 +185,8 @@ fn longest_gap(acknowledged: &[Instant], killed: Instant) -> Duration {
 }
 
 /// Waits until all nodes follow one leader and have its log. Returns its id.
-async fn settled_leader(cluster: &Cluster) -> Result<usize> {
-    let (client, deadline) = (Client::new(), Instant::now() + PATIENCE);
+async fn wait_for_stable_leader(cluster: &Cluster) -> Result<usize> {
+    let (client, deadline) = (Client::new(), Instant::now() + REJOIN_TIMEOUT);
     while Instant::now() < deadline {
         let mut seen = Vec::new();
         for id in cluster.ids() {

@@ -46,7 +46,7 @@ fn main() -> ExitCode {
 }
 
 /// An encoded vote for a player.
-fn vote(player: u64) -> Bytes {
+fn encode_vote(player: u64) -> Bytes {
     let player = Player::new(&format!("player-{player:09}")).expect("a short name");
     let delta = Score::new(1).expect("a small number");
     Command::AddVote(AddVote { board: BoardId::default(), player, delta, idempotency: None })
@@ -58,7 +58,7 @@ async fn measure(players: u64) -> Result<()> {
     let mut start = Leaderboard::default();
     for player in 0..players {
         let position = LogPosition::new(Term(0), LogIndex(0));
-        start.apply_command(position, Timestamp(0), &vote(player));
+        start.apply_command(position, Timestamp(0), &encode_vote(player));
     }
     let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR"))?;
     let never = |config: &mut NodeConfig| config.snapshot_after_bytes = 1 << 40;
@@ -72,7 +72,7 @@ async fn measure(players: u64) -> Result<()> {
             let mut dice = fastrand::Rng::with_seed(client);
             loop {
                 let asked = Instant::now();
-                if leader.propose(vote(dice.u64(..players))).await.is_err() {
+                if leader.propose(encode_vote(dice.u64(..players))).await.is_err() {
                     return eprintln!("a vote failed");
                 }
                 answers.borrow_mut().push((Instant::now(), asked.elapsed()));
@@ -84,7 +84,7 @@ async fn measure(players: u64) -> Result<()> {
         "", "time", "votes/s", "longest gap", "longest vote"
     );
     tokio::time::sleep(CALM).await;
-    tell("before", &answers);
+    print_latencies("before", &answers);
     let mut cutting = JoinSet::new();
     for node in cluster.nodes() {
         cutting.spawn(async move { node.snapshot(SNAPSHOT_TIMEOUT).await });
@@ -92,14 +92,14 @@ async fn measure(players: u64) -> Result<()> {
     while let Some(cut) = cutting.join_next().await {
         cut??;
     }
-    tell("three snapshots", &answers);
+    print_latencies("three snapshots", &answers);
     tokio::time::sleep(CALM).await;
-    tell("after", &answers);
+    print_latencies("after", &answers);
     Ok(())
 }
 
 /// Prints the answers since the last call.
-fn tell(when: &str, answers: &RefCell<Vec<(Instant, Duration)>>) {
+fn print_latencies(when: &str, answers: &RefCell<Vec<(Instant, Duration)>>) {
     let answers = answers.take();
     let (Some((first, _)), Some((last, _))) = (answers.first(), answers.last()) else {
         return println!("{when:18} no votes");

@@ -30,7 +30,7 @@ const FOLLOWERS: usize = 1000;
 const ROUNDS: i64 = 50;
 /// The pause between two scores, in which all clients become idle.
 const PAUSE: Duration = Duration::from_millis(300);
-const PATIENCE: Duration = Duration::from_secs(30);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(30);
 /// The number of clients that vote all the time.
 const VOTERS: usize = 8;
 
@@ -58,7 +58,7 @@ fn main() -> ExitCode {
 
 /// The events that the clients have received.
 #[derive(Default)]
-struct Told {
+struct ReceivedEvents {
     /// The player whose score all clients wait for.
     awaited: RefCell<String>,
     /// The times at which clients received it.
@@ -67,16 +67,21 @@ struct Told {
     news: Notify,
 }
 
-impl Told {
+impl ReceivedEvents {
     /// Waits until `number` reaches `count`.
-    async fn until(&self, what: &str, count: usize, number: impl Fn() -> usize) -> Result<()> {
+    async fn wait_for_count(
+        &self,
+        what: &str,
+        count: usize,
+        number: impl Fn() -> usize,
+    ) -> Result<()> {
         let all = async {
             while number() < count {
                 self.news.notified().await;
             }
         };
-        let late = |_| format!("{} of {count} {what} after {PATIENCE:?}", number());
-        Ok(timeout(PATIENCE, all).await.map_err(late)?)
+        let late = |_| format!("{} of {count} {what} after {WAIT_TIMEOUT:?}", number());
+        Ok(timeout(WAIT_TIMEOUT, all).await.map_err(late)?)
     }
 }
 
@@ -86,26 +91,26 @@ async fn measure(count: usize, at_one_node: bool) -> Result<()> {
     let cluster = Cluster::start(&logs).await?;
     let (http, balancer) = (Client::new(), cluster.address());
     for number in 0..200 {
-        vote(&http, balancer, &format!("player {number}"), number).await?;
+        add_score(&http, balancer, &format!("player {number}"), number).await?;
     }
     let at = if at_one_node { cluster.address_of(1) } else { balancer };
-    let told = Rc::new(Told::default());
+    let told = Rc::new(ReceivedEvents::default());
     for _ in 0..count {
-        tokio::task::spawn_local(follow(at, Rc::clone(&told)));
+        tokio::task::spawn_local(subscribe(at, Rc::clone(&told)));
     }
-    told.until("follow the board", count, || told.following.get()).await?;
-    rounds("one score after the other", count, balancer, &told, 0).await?;
+    told.wait_for_count("follow the board", count, || told.following.get()).await?;
+    measure_rounds("one score after the other", count, balancer, &told, 0).await?;
     for voter in 0..VOTERS {
-        tokio::task::spawn_local(keep_voting(balancer, voter));
+        tokio::task::spawn_local(run_writer(balancer, voter));
     }
-    rounds("while others come all the time", count, balancer, &told, ROUNDS).await
+    measure_rounds("while others come all the time", count, balancer, &told, ROUNDS).await
 }
 
-async fn rounds(
+async fn measure_rounds(
     what: &str,
     count: usize,
     balancer: SocketAddr,
-    told: &Told,
+    told: &ReceivedEvents,
     first: i64,
 ) -> Result<()> {
     let http = Client::new();
@@ -115,45 +120,45 @@ async fn rounds(
         let player = format!("round {round}");
         told.at.borrow_mut().clear();
         told.awaited.replace(format!("\"player\":\"{player}\""));
-        vote(&http, balancer, &player, 1_000_000_000 + round).await?;
+        add_score(&http, balancer, &player, 1_000_000_000 + round).await?;
         let acknowledged = Instant::now();
-        told.until("have the score", count, || told.at.borrow().len()).await?;
+        told.wait_for_count("have the score", count, || told.at.borrow().len()).await?;
         let mut at = told.at.borrow_mut();
         at.sort_unstable();
         half.push(at[count / 2].saturating_duration_since(acknowledged));
         all.push(at[count - 1].saturating_duration_since(acknowledged));
     }
     println!("{count} clients, {what}, after the acknowledgement:");
-    tell("half of them have it", half);
-    tell("all of them have it", all);
+    print_latencies("half of them have it", half);
+    print_latencies("all of them have it", all);
     Ok(())
 }
 
-fn tell(what: &str, mut times: Vec<Duration>) {
+fn print_latencies(what: &str, mut times: Vec<Duration>) {
     times.sort_unstable();
     let at = |share: f64| times[((times.len() - 1) as f64 * share).round() as usize];
     let [median, p90, longest] = [0.5, 0.9, 1.0].map(|share| at(share).as_secs_f64() * 1e3);
     println!("  {what}: median {median:.1} ms, p90 {p90:.1} ms, longest {longest:.1} ms");
 }
 
-async fn vote(http: &Client, at: SocketAddr, player: &str, score: i64) -> Result<()> {
+async fn add_score(http: &Client, at: SocketAddr, player: &str, score: i64) -> Result<()> {
     let vote = Vote { player: player.to_owned(), score, key: None };
-    match http.vote(at, &vote).await? {
+    match http.add_score(at, &vote).await? {
         Outcome::Acknowledged => Ok(()),
         outcome => Err(format!("{vote:?}: {outcome:?}").into()),
     }
 }
 
 /// Votes continuously. Each vote changes the first lines.
-async fn keep_voting(balancer: SocketAddr, voter: usize) -> Result<()> {
+async fn run_writer(balancer: SocketAddr, voter: usize) -> Result<()> {
     let http = Client::new();
     for number in 0_usize.. {
-        vote(&http, balancer, &format!("player {}", 150 + (voter + number) % 50), 1).await?;
+        add_score(&http, balancer, &format!("player {}", 150 + (voter + number) % 50), 1).await?;
     }
     Ok(())
 }
 
-async fn follow(at: SocketAddr, told: Rc<Told>) -> Result<()> {
+async fn subscribe(at: SocketAddr, told: Rc<ReceivedEvents>) -> Result<()> {
     let mut stream = TcpStream::connect(at).await?;
     let request = format!("GET /v1/boards/default/stream HTTP/1.1\r\nhost: {at}\r\n\r\n");
     stream.write_all(request.as_bytes()).await?;

@@ -33,14 +33,14 @@ struct Counter {
 }
 
 /// Parses numbers. A command is `CLIENT NUMBER AMOUNT`, a response the sum, and `new` or `known`.
-fn numbers(text: &[u8]) -> Vec<u64> {
+fn parse_numbers(text: &[u8]) -> Vec<u64> {
     let text = String::from_utf8_lossy(text);
     text.split_whitespace().filter_map(|word| word.parse().ok()).collect()
 }
 
 impl StateMachine for Counter {
     fn apply(&mut self, _at: LogPosition, _time: Timestamp, command: &Bytes) -> Bytes {
-        let [client, number, amount] = numbers(command)[..] else {
+        let [client, number, amount] = parse_numbers(command)[..] else {
             return Bytes::from_static(b"not a command");
         };
         if let Some((_, sum)) = self.last.get(&client).filter(|(last, _)| *last >= number) {
@@ -63,7 +63,7 @@ impl StateMachine for Counter {
     }
 
     fn restore(&mut self, snapshot: &[u8]) -> Result<(), RestoreError> {
-        let mut lines = snapshot.split(|&byte| byte == b'\n').map(numbers);
+        let mut lines = snapshot.split(|&byte| byte == b'\n').map(parse_numbers);
         self.sum = lines.next().and_then(|line| line.first().copied()).ok_or("there is no sum")?;
         self.last = lines.filter(|it| it.len() == 3).map(|it| (it[0], (it[1], it[2]))).collect();
         Ok(())
@@ -75,9 +75,9 @@ impl StateMachine for Counter {
     }
 }
 
-struct Adders;
+struct CounterWorkload;
 
-impl Workload for Adders {
+impl Workload for CounterWorkload {
     type Machine = Counter;
 
     fn machine(&self) -> Counter {
@@ -108,35 +108,35 @@ impl Workload for Adders {
 const EVENTS: u64 = 5_000;
 
 /// Prints a line on standard output. A closed pipe, as with `head`, is not a failure of any seed.
-fn tell(line: impl Display) {
+fn print_line(line: impl Display) {
     let _nobody_reads_it = writeln!(std::io::stdout(), "{line}");
 }
 
 fn main() -> ExitCode {
-    let run = |plan: &Plan, watch| simulate(plan, Adders, watch);
+    let run = |plan: &Plan, watch| simulate(plan, CounterWorkload, watch);
     if let Ok(seed) = std::env::var("SEED") {
         let Ok(seed) = seed.parse() else {
-            tell(format_args!("SEED={seed}: a seed is a whole number"));
+            print_line(format_args!("SEED={seed}: a seed is a whole number"));
             return ExitCode::from(2);
         };
-        let lines = Some(Box::new(tell) as _);
+        let lines = Some(Box::new(print_line) as _);
         let report = run(&Plan::new(seed, EVENTS), Watch { lines, ..Watch::default() });
-        tell(format_args!("{report:#?}"));
+        print_line(format_args!("{report:#?}"));
         return ExitCode::SUCCESS;
     }
     let outcome = Campaign::new(1, 100, EVENTS).run(run, |_| {});
     for (what, count) in outcome.report.counts() {
-        tell(format_args!("{count:>12} {what}"));
+        print_line(format_args!("{count:>12} {what}"));
     }
     for failure in &outcome.failures {
-        tell(failure);
-        tell(format_args!(
+        print_line(failure);
+        print_line(format_args!(
             "  SEED={} cargo run --release --example simulate_your_own",
             failure.seed
         ));
     }
     let Some(first) = outcome.failures.first() else { return ExitCode::SUCCESS };
-    tell(format_args!("\nseed {}, as small as it gets:\n", first.seed));
-    tell(shrink(&run, &Plan::new(first.seed, EVENTS), Some(&first.broken), 500));
+    print_line(format_args!("\nseed {}, as small as it gets:\n", first.seed));
+    print_line(shrink(&run, &Plan::new(first.seed, EVENTS), Some(&first.broken), 500));
     ExitCode::FAILURE
 }

@@ -19,18 +19,18 @@ use cluster::Cluster;
 const ALLOCATIONS_PER_ROUND: u64 = 1;
 
 #[test]
-fn entries_cost_no_allocation_only_rounds_do() {
+fn allocations_per_round_are_independent_of_batch_size() {
     for batch in [1, 16, 64, 256] {
-        let usual = usual_allocations(batch);
+        let usual = median_allocations(batch);
         assert_eq!(usual, ALLOCATIONS_PER_ROUND, "in a round of {batch} entries");
     }
 }
 
 #[test]
-fn only_the_growth_of_the_logs_comes_on_top() {
+fn log_growth_is_only_extra_allocation() {
     let rounds = 1_000;
-    let mut cluster = warm(64);
-    let count: u64 = (0..rounds).map(|_| allocations(&mut cluster, 64)).sum();
+    let mut cluster = warmed_up_cluster(64);
+    let count: u64 = (0..rounds).map(|_| count_round_allocations(&mut cluster, 64)).sum();
     let growth = count - rounds * ALLOCATIONS_PER_ROUND;
     // Three logs, the byte sums of each, and three disks double their capacity a few times each.
     assert!(growth < 50, "{growth} allocations for the growth of the logs");
@@ -38,9 +38,10 @@ fn only_the_growth_of_the_logs_comes_on_top() {
 }
 
 /// The allocations of most rounds. The median ignores the few in which a log doubles its capacity.
-fn usual_allocations(batch: usize) -> u64 {
-    let mut cluster = warm(batch);
-    let mut counts: Vec<u64> = (0..101).map(|_| allocations(&mut cluster, batch)).collect();
+fn median_allocations(batch: usize) -> u64 {
+    let mut cluster = warmed_up_cluster(batch);
+    let mut counts: Vec<u64> =
+        (0..101).map(|_| count_round_allocations(&mut cluster, batch)).collect();
     counts.sort_unstable();
     assert_eq!(cluster.applied().count, (WARM_UP + 101) * batch as u64);
     counts[counts.len() / 2]
@@ -49,7 +50,7 @@ fn usual_allocations(batch: usize) -> u64 {
 /// After this many rounds all buffers have the capacity that they need.
 const WARM_UP: u64 = 16;
 
-fn warm(batch: usize) -> Cluster {
+fn warmed_up_cluster(batch: usize) -> Cluster {
     let mut cluster = Cluster::new();
     for _ in 0..WARM_UP {
         cluster.commit(commands(batch));
@@ -58,7 +59,7 @@ fn warm(batch: usize) -> Cluster {
 }
 
 /// The allocations of one round, without the client's list of commands.
-fn allocations(cluster: &mut Cluster, batch: usize) -> u64 {
+fn count_round_allocations(cluster: &mut Cluster, batch: usize) -> u64 {
     let commands = commands(batch);
     measure(|| cluster.commit(commands)).count_total
 }

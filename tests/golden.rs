@@ -17,14 +17,14 @@ fn main() -> ExitCode {
             let path = file.expect("a directory that opens can be listed").path();
             let name =
                 path.file_stem().map_or_else(String::new, |name| name.to_string_lossy().into());
-            Trial::test(name, move || run(&path))
+            Trial::test(name, move || run_script(&path))
         })
         .collect();
     trials.sort_by(|a, b| a.name().cmp(b.name()));
     libtest_mimic::run(&arguments, trials).exit_code()
 }
 
-fn run(path: &Path) -> Result<(), Failed> {
+fn run_script(path: &Path) -> Result<(), Failed> {
     if !std::fs::read_to_string(path)?.starts_with("# ") {
         return Err("the first line of a script is its claim, as a comment".into());
     }

@@ -16,7 +16,7 @@ use raft_sim::cluster::{Cluster, n};
 
 /// Two logs that can exist in one cluster: equal up to the fork, with different terms after it.
 #[derive(Clone, Debug)]
-struct Fork {
+struct ForkedLogs {
     follower: Vec<Entry>,
     leader: Vec<Entry>,
     /// The number of entries that agree.
@@ -27,17 +27,17 @@ struct Fork {
 
 /// Draws a fork from the number of entries in each term, before the fork and after it on either
 /// side.
-fn fork() -> impl Strategy<Value = Fork> {
+fn forked_logs() -> impl Strategy<Value = ForkedLogs> {
     let runs = |terms| proptest::collection::vec(0..4usize, terms);
     (runs(0..4), runs(0..5), runs(0..5)).prop_map(|(shared, follower, leader)| {
         let first = shared.len() as u64 + 1;
-        let shared = terms(1.., &shared);
+        let shared = expand_terms(1.., &shared);
         let agree = shared.len();
         // After the fork each side led every other term.
-        let with = |own: Vec<u64>| log([&shared[..], &own].concat());
-        Fork {
-            follower: with(terms((first..).step_by(2), &follower)),
-            leader: with(terms((first + 1..).step_by(2), &leader)),
+        let with = |own: Vec<u64>| log_with_terms([&shared[..], &own].concat());
+        ForkedLogs {
+            follower: with(expand_terms((first..).step_by(2), &follower)),
+            leader: with(expand_terms((first + 1..).step_by(2), &leader)),
             agree,
             term: Term(first + 20),
         }
@@ -45,11 +45,11 @@ fn fork() -> impl Strategy<Value = Fork> {
 }
 
 /// The term of each entry, given the number of entries in each term.
-fn terms(terms: impl Iterator<Item = u64>, runs: &[usize]) -> Vec<u64> {
+fn expand_terms(terms: impl Iterator<Item = u64>, runs: &[usize]) -> Vec<u64> {
     terms.zip(runs).flat_map(|(term, &count)| std::iter::repeat_n(term, count)).collect()
 }
 
-fn log(terms: Vec<u64>) -> Vec<Entry> {
+fn log_with_terms(terms: Vec<u64>) -> Vec<Entry> {
     let entry = |(index, term)| Entry {
         index: LogIndex(index),
         term: Term(term),
@@ -77,14 +77,14 @@ fn appends() -> impl Strategy<Value = Vec<Append>> {
 }
 
 /// The receiver of Figure 2, AppendEntries, rules 2 to 5, on a `Vec`.
-struct Twin {
+struct ModelFollower {
     log: Vec<Entry>,
     /// The number of entries that are known to equal the leader's.
     agreed: usize,
     commit: u64,
 }
 
-impl Twin {
+impl ModelFollower {
     /// Returns false if it refuses.
     fn receive(&mut self, prev: Option<&Entry>, entries: &[Entry], leader_commit: u64) -> bool {
         let before = prev.map_or(0, |entry| entry.index.0 as usize);
@@ -160,7 +160,7 @@ impl Follower {
 
 /// Entries after the hint cannot match, so that the leader skips no match; and the hint is before
 /// `prev`.
-fn check_hint(fork: &Fork, mine: &[Entry], prev: LogPosition, hint: LogPosition) {
+fn check_hint(fork: &ForkedLogs, mine: &[Entry], prev: LogPosition, hint: LogPosition) {
     assert!(hint.index <= prev.index && hint.term <= prev.term, "{hint} is not before {prev}");
     let slot = |index: LogIndex| usize::try_from(index.0).expect("a small log");
     let known =
@@ -176,9 +176,9 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(2000))]
 
     #[test]
-    fn follower_does_what_figure_2_says(fork in fork(), appends in appends()) {
+    fn follower_log_matches_figure_2_model(fork in forked_logs(), appends in appends()) {
         let mut follower = Follower::new(fork.follower.clone());
-        let mut twin = Twin { log: fork.follower.clone(), agreed: 0, commit: 0 };
+        let mut twin = ModelFollower { log: fork.follower.clone(), agreed: 0, commit: 0 };
         for append in appends {
             let length = fork.leader.len();
             let range = append.entries.start.min(length)..append.entries.end.min(length);
@@ -215,7 +215,7 @@ proptest! {
 
     /// Each refusal rules out one term of the follower and one of the leader.
     #[test]
-    fn leader_finds_where_the_logs_agree(fork in fork()) {
+    fn leader_finds_last_matching_index(fork in forked_logs()) {
         let (leader, other, follower) = (n(1), n(2), n(3));
         let mut cluster = Cluster::in_memory(3, |id, life| Config::new(id, id.get() * 1000 + life));
         // The logs are made by hand, so the specification cannot explain them.
@@ -230,7 +230,7 @@ proptest! {
         }
         cluster.now = cluster.node(leader).deadline();
         cluster.step(leader, Input::Timer);
-        let mut network = act(&mut cluster, leader);
+        let mut network = poll_until_idle(&mut cluster, leader);
         while cluster.node(leader).role().0 != RoleKind::Leader {
             network = exchange(&mut cluster, network, [leader, other]);
         }
@@ -259,7 +259,7 @@ fn exchange(cluster: &mut Cluster, network: Vec<Envelope>, pair: [NodeId; 2]) ->
         let to = envelope.to;
         if pair.contains(&envelope.from) && pair.contains(&to) {
             cluster.step(to, Input::Message(envelope));
-            answers.append(&mut act(cluster, to));
+            answers.append(&mut poll_until_idle(cluster, to));
         }
     }
     answers
@@ -267,7 +267,7 @@ fn exchange(cluster: &mut Cluster, network: Vec<Envelope>, pair: [NodeId; 2]) ->
 
 /// Polls a node until it has nothing more to do, with a disk that writes at once, and returns its
 /// messages.
-fn act(cluster: &mut Cluster, id: NodeId) -> Vec<Envelope> {
+fn poll_until_idle(cluster: &mut Cluster, id: NodeId) -> Vec<Envelope> {
     let mut messages = Vec::new();
     loop {
         let mut effects = cluster.poll(id);

@@ -32,7 +32,7 @@ fn entry(index: u64) -> Entry {
 }
 
 /// Polls until no write is left, with a disk that writes at once.
-fn settle(node: &mut Node, now: Instant) {
+fn poll_until_idle(node: &mut Node, now: Instant) {
     let mut output = Output::default();
     node.poll(&mut output);
     while let Some(write) = output.write.take() {
@@ -44,18 +44,18 @@ fn settle(node: &mut Node, now: Instant) {
 /// Timestamps of entries never fall, even if the wall clock of a leader goes back or the clock of a
 /// new leader is behind, so a state machine may rely on them.
 #[test]
-fn timestamps_never_fall() {
+fn entry_timestamps_never_decrease() {
     let mut node = start(1, members(&[1]));
     let now = node.deadline();
     node.step(now, Input::Timer);
-    settle(&mut node, now);
+    poll_until_idle(&mut node, now);
     let propose = |node: &mut Node, time| {
         let taken = node.propose(now, Timestamp(time), vec![Bytes::from_static(b"x")]);
         taken.expect("it leads").last.index
     };
     let indexes = [propose(&mut node, 20), propose(&mut node, 5), propose(&mut node, 30)];
     let target = members(&[1]).with_learner(node_id(2)).expect("one voter is left");
-    settle(&mut node, now);
+    poll_until_idle(&mut node, now);
     let change = node.change_membership(now, Timestamp(7), &target, None).expect("it leads");
     let time = |index| node.entry(index).map(|entry| entry.timestamp.0);
     assert_eq!(indexes.map(time), [Some(20), Some(20), Some(30)]);
@@ -65,7 +65,7 @@ fn timestamps_never_fall() {
 /// A driver may poll again before it has taken everything. A snapshot replaces earlier entries that
 /// it has not taken, and later entries come with the snapshot, not before it.
 #[test]
-fn a_snapshot_takes_the_place_of_what_was_not_taken_yet() {
+fn snapshot_supersedes_undrained_output_entries() {
     let mut node = start(2, members(&[1, 2, 3]));
     let (now, mut output) = (Instant::default(), Output::default());
     let hear = |node: &mut Node, message| {
@@ -119,11 +119,11 @@ fn a_snapshot_takes_the_place_of_what_was_not_taken_yet() {
 
 /// A storage may write the same state again in other bytes, for a peer that cannot use the first ones.
 #[test]
-fn a_snapshot_of_the_same_entry_replaces_the_first_one() {
+fn snapshot_at_same_index_replaces_previous() {
     let mut node = start(1, members(&[1]));
     let now = node.deadline();
     node.step(now, Input::Timer);
-    settle(&mut node, now);
+    poll_until_idle(&mut node, now);
     let last = node.status().last.index;
     node.step(now, Input::Applied(last));
     let base = node.snapshot_base(last).expect("it is applied and durable");
@@ -137,11 +137,11 @@ fn a_snapshot_of_the_same_entry_replaces_the_first_one() {
 /// A driver takes a node that its log excludes for removed if no leader is alive. A leader that removes
 /// itself still has to answer.
 #[test]
-fn a_leader_is_led_by_itself() {
+fn leader_counts_itself_as_live_leader() {
     let mut node = start(1, members(&[1]));
     let now = node.deadline();
     assert!(node.led_until() <= now);
     node.step(now, Input::Timer);
-    settle(&mut node, now);
+    poll_until_idle(&mut node, now);
     assert!(node.led_until() > now.after(Duration::from_secs(3600)));
 }

@@ -13,7 +13,7 @@ fn ids(max: usize) -> impl Strategy<Value = Vec<NodeId>> {
 }
 
 /// Whether more nodes of `half` have reached the value than not; an empty half has no say.
-fn outnumber(half: &[NodeId], has: &dyn Fn(NodeId) -> bool) -> bool {
+fn has_majority(half: &[NodeId], has: &dyn Fn(NodeId) -> bool) -> bool {
     let yes = half.iter().filter(|id| has(**id)).count();
     let no = half.iter().filter(|id| !has(**id)).count();
     half.is_empty() || yes > no
@@ -21,19 +21,19 @@ fn outnumber(half: &[NodeId], has: &dyn Fn(NodeId) -> bool) -> bool {
 
 proptest! {
     #[test]
-    fn quorum_agrees_with_counting(
+    fn quorum_matches_naive_majority_count(
         voters in ids(9), outgoing in ids(9), has in proptest::collection::vec(any::<bool>(), 13),
     ) {
         prop_assume!(!voters.is_empty());
         let membership = Membership::from_parts(voters, outgoing, []).unwrap();
         let has = |id: NodeId| has[id.get() as usize];
         let expected =
-            outnumber(membership.voters(), &has) && outnumber(membership.outgoing(), &has);
+            has_majority(membership.voters(), &has) && has_majority(membership.outgoing(), &has);
         prop_assert_eq!(membership.is_quorum(has), expected);
     }
 
     #[test]
-    fn quorum_value_is_the_greatest_that_a_quorum_reached(
+    fn quorum_value_is_highest_reached_by_quorum(
         voters in ids(9), outgoing in ids(9), value in proptest::collection::vec(0..6u64, 13),
     ) {
         prop_assume!(!voters.is_empty());
@@ -47,7 +47,7 @@ proptest! {
     }
 
     #[test]
-    fn any_two_quorums_of_one_configuration_meet(
+    fn quorums_of_same_configuration_intersect(
         voters in ids(9), outgoing in ids(9),
         a in proptest::collection::vec(any::<bool>(), 13),
         b in proptest::collection::vec(any::<bool>(), 13),

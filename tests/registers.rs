@@ -15,71 +15,72 @@ use proptest::prelude::*;
 use raft_core::{LogIndex, LogPosition, Term, Timestamp};
 use registers::{Answer, Asked, Observed, check};
 
-fn add(player: &str, call: u64, delta: i64, answered: Option<(u64, Answer)>) -> Observed {
+fn add_op(player: &str, call: u64, delta: i64, answered: Option<(u64, Answer)>) -> Observed {
     Observed { client: 1, player: player.into(), call, asked: Asked::Add(delta), answered }
 }
 
-fn read(player: &str, call: u64, back: u64, score: Option<i64>) -> Observed {
+fn read_op(player: &str, call: u64, back: u64, score: Option<i64>) -> Observed {
     let answered = Some((back, Answer::Score(score)));
     Observed { client: 2, player: player.into(), call, asked: Asked::Read, answered }
 }
 
-fn added(back: u64, score: i64) -> Option<(u64, Answer)> {
+fn added_response(back: u64, score: i64) -> Option<(u64, Answer)> {
     Some((back, Answer::Added(score)))
 }
 
 #[test]
-fn players_do_not_explain_each_other() {
+fn checker_checks_each_player_separately() {
     let mut history = vec![
-        add("a", 1, 5, added(2, 5)),
-        read("b", 3, 4, None),
-        add("b", 1, 7, None),
-        read("b", 5, 6, Some(7)),
-        read("a", 5, 6, Some(5)),
+        add_op("a", 1, 5, added_response(2, 5)),
+        read_op("b", 3, 4, None),
+        add_op("b", 1, 7, None),
+        read_op("b", 5, 6, Some(7)),
+        read_op("a", 5, 6, Some(5)),
     ];
     assert_eq!(check(&history), Ok(()));
-    history.push(read("a", 7, 8, Some(12)));
+    history.push(read_op("a", 7, 8, Some(12)));
     let why = check(&history).unwrap_err();
     assert!(why.starts_with("player \"a\": not linearizable"), "{why}");
 }
 
 #[test]
-fn a_retry_counts_once() {
-    let retried = add("a", 1, 5, added(9, 5));
-    assert_eq!(check(&[retried.clone(), read("a", 10, 11, Some(5))]), Ok(()));
-    assert!(check(&[retried, read("a", 10, 11, Some(10))]).is_err());
+fn checker_counts_retried_add_once() {
+    let retried = add_op("a", 1, 5, added_response(9, 5));
+    assert_eq!(check(&[retried.clone(), read_op("a", 10, 11, Some(5))]), Ok(()));
+    assert!(check(&[retried, read_op("a", 10, 11, Some(10))]).is_err());
 }
 
 #[test]
-fn what_was_refused_never_happened() {
-    let refused = |answer| add("a", 1, 5, Some((2, answer)));
-    let history = |answer| [refused(answer), read("a", 3, 4, None)];
+fn checker_requires_rejected_add_to_have_no_effect() {
+    let refused = |answer| add_op("a", 1, 5, Some((2, answer)));
+    let history = |answer| [refused(answer), read_op("a", 3, 4, None)];
     assert_eq!(check(&history(Answer::NotApplied)), Ok(()));
     assert!(check(&history(Answer::Added(5))).is_err());
-    assert!(check(&[refused(Answer::NotApplied), read("a", 3, 4, Some(5))]).is_err());
+    assert!(check(&[refused(Answer::NotApplied), read_op("a", 3, 4, Some(5))]).is_err());
     let max = Score::MAX.get();
     let full = [
-        add("a", 1, max, added(2, max)),
-        add("a", 3, 1, Some((4, Answer::OutOfBounds(max)))),
-        read("a", 5, 6, Some(max)),
+        add_op("a", 1, max, added_response(2, max)),
+        add_op("a", 3, 1, Some((4, Answer::OutOfBounds(max)))),
+        read_op("a", 5, 6, Some(max)),
     ];
     assert_eq!(check(&full), Ok(()));
     assert!(check(&[refused(Answer::OutOfBounds(0))]).is_err());
 }
 
 #[test]
-fn an_acknowledged_vote_is_not_lost() {
-    let history = [add("a", 1, 5, added(2, 5)), add("a", 3, 2, added(4, 2))];
+fn checker_detects_lost_acknowledged_add() {
+    let history =
+        [add_op("a", 1, 5, added_response(2, 5)), add_op("a", 3, 2, added_response(4, 2))];
     let why = check(&history).unwrap_err();
     assert!(why.contains("Add(2) -> Added(2)"), "{why}");
 }
 
 /// One operation: client, player, change, times, and whether its answer is lost.
-type Part = (u64, String, Option<i64>, (u64, u64, u64), bool);
+type OpSpec = (u64, String, Option<i64>, (u64, u64, u64), bool);
 
 /// The history that clients observe of a real leaderboard. Each operation happens at its own moment
 /// between call and answer, and some answers are lost.
-fn observed(parts: Vec<Part>) -> Vec<Observed> {
+fn simulate_history(parts: Vec<OpSpec>) -> Vec<Observed> {
     let mut leaderboard = Leaderboard::default();
     let mut now = 0;
     let mut moments = Vec::new();
@@ -93,7 +94,7 @@ fn observed(parts: Vec<Part>) -> Vec<Observed> {
     for (index, (_, number, call, back, client, player, delta, lost)) in (1..).zip(moments) {
         let (asked, answer) = match delta {
             None => (Asked::Read, Answer::Score(score_of(&leaderboard, &player))),
-            Some(delta) => (Asked::Add(delta), vote(&mut leaderboard, index, &player, delta)),
+            Some(delta) => (Asked::Add(delta), apply_add(&mut leaderboard, index, &player, delta)),
         };
         let answered = (!lost).then_some((back, answer));
         history.push((number, Observed { client, player, call, asked, answered }));
@@ -107,7 +108,7 @@ fn score_of(leaderboard: &Leaderboard, player: &str) -> Option<i64> {
     board.all_time().row_of(&Player::new(player).unwrap()).map(|row| row.place.score.get())
 }
 
-fn vote(leaderboard: &mut Leaderboard, index: u64, player: &str, delta: i64) -> Answer {
+fn apply_add(leaderboard: &mut Leaderboard, index: u64, player: &str, delta: i64) -> Answer {
     let command = Command::AddVote(AddVote {
         board: BoardId::default(),
         player: Player::new(player).unwrap(),
@@ -122,7 +123,7 @@ fn vote(leaderboard: &mut Leaderboard, index: u64, player: &str, delta: i64) -> 
     }
 }
 
-fn parts() -> impl Strategy<Value = Vec<Part>> {
+fn op_specs() -> impl Strategy<Value = Vec<OpSpec>> {
     let delta = prop_oneof![12 => 1..5_i64, 1 => Just(Score::MAX.get())];
     let times = (0..3_u64, 0..8_u64, 0..8_u64);
     let part =
@@ -134,14 +135,14 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(512))]
 
     #[test]
-    fn what_a_leaderboard_tells_is_explained(parts in parts()) {
-        prop_assert_eq!(check(&observed(parts)), Ok(()));
+    fn checker_accepts_real_leaderboard_histories(parts in op_specs()) {
+        prop_assert_eq!(check(&simulate_history(parts)), Ok(()));
     }
 
     /// A score above the sum of all additions, which no player could have.
     #[test]
-    fn a_score_from_nowhere_is_noticed(parts in parts(), place: prop::sample::Index) {
-        let mut history = observed(parts);
+    fn checker_detects_fabricated_score(parts in op_specs(), place: prop::sample::Index) {
+        let mut history = simulate_history(parts);
         let all: i64 = history
             .iter()
             .filter_map(|one| match one.asked {

@@ -39,7 +39,7 @@ impl Cluster {
         cluster.now = cluster.members[0].node.deadline();
         cluster.members[0].node.step(cluster.now, Input::Timer);
         cluster.members[0].roused = true;
-        cluster.settle();
+        cluster.run_until_idle();
         assert_eq!(cluster.members[0].node.role().0, RoleKind::Leader);
         cluster
     }
@@ -51,7 +51,7 @@ impl Cluster {
         leader.roused = true;
         let proposed = leader.node.propose(self.now, Timestamp(0), commands);
         proposed.expect("the leader takes proposals");
-        self.settle();
+        self.run_until_idle();
     }
 
     /// The state of the state machines.
@@ -69,12 +69,12 @@ impl Cluster {
         leader
     }
 
-    fn settle(&mut self) {
+    fn run_until_idle(&mut self) {
         let mut busy = true;
         while busy {
             busy = false;
             for place in 0..self.members.len() {
-                busy |= self.members[place].act(self.now);
+                busy |= self.members[place].poll_until_idle(self.now);
                 // Taken out to move the messages into the inboxes of other nodes, then put back.
                 let mut messages = std::mem::take(&mut self.members[place].output.messages);
                 for envelope in messages.drain(..) {
@@ -103,7 +103,7 @@ impl Member {
 
     /// Processes all messages and outputs until the node has nothing more to do. Returns true if
     /// there was anything to do. The messages to send stay in the output.
-    fn act(&mut self, now: Instant) -> bool {
+    fn poll_until_idle(&mut self, now: Instant) -> bool {
         if self.inbox.is_empty() && !self.roused {
             return false;
         }

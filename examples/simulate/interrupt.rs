@@ -19,7 +19,7 @@ pub(crate) struct Interrupt {
 
 impl Interrupt {
     /// From now on the first Ctrl-C sets `stop`.
-    pub(crate) fn stops(stop: &Arc<AtomicBool>) -> Self {
+    pub(crate) fn install(stop: &Arc<AtomicBool>) -> Self {
         let (ends, seen) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicBool::new(false)));
         let interrupt = Self { ends: Arc::clone(&ends), seen: Arc::clone(&seen) };
         let stop = Arc::clone(stop);
@@ -34,18 +34,18 @@ impl Interrupt {
                 }
                 seen.store(true, Ordering::Relaxed);
                 stop.store(true, Ordering::Relaxed);
-                out::note("\nno other seed is begun; Ctrl-C once more ends at once");
+                out::eprint_line("\nno other seed is begun; Ctrl-C once more ends at once");
             }
         });
         interrupt
     }
 
-    pub(crate) fn seen(&self) -> bool {
+    pub(crate) fn was_pressed(&self) -> bool {
         self.seen.load(Ordering::Relaxed)
     }
 
     /// Lets the next Ctrl-C end the process, because the campaign is over.
-    pub(crate) fn let_it_end(&self) {
+    pub(crate) fn exit_on_next(&self) {
         self.ends.store(true, Ordering::Relaxed);
     }
 }

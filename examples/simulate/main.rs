@@ -37,7 +37,7 @@ use raft_sim::campaign::Campaign;
 #[command(name = "simulate", version)]
 struct Options {
     /// How many seeds to run
-    #[arg(long, default_value_t = 1_000, value_parser = at_least_one)]
+    #[arg(long, default_value_t = 1_000, value_parser = parse_seed_count)]
     seeds: u64,
 
     /// The first seed; the others follow it
@@ -87,7 +87,7 @@ struct Options {
 /// Options of a campaign, which have no effect on a single seed.
 const OF_A_CAMPAIGN: [&str; 5] = ["seeds", "first_seed", "threads", "stop_at_first", "append"];
 
-fn at_least_one(text: &str) -> Result<u64, String> {
+fn parse_seed_count(text: &str) -> Result<u64, String> {
     match text.parse() {
         Ok(0) => Err("no seeds, no campaign: at least 1".to_owned()),
         Ok(count) => Ok(count),
@@ -99,25 +99,25 @@ fn main() -> ExitCode {
     let ended = simulate(&Options::parse());
     let ended = ended.and_then(|code| out::finish().map(|()| code));
     ended.unwrap_or_else(|error| {
-        out::note(format!("simulate: {error}"));
+        out::eprint_line(format!("simulate: {error}"));
         ExitCode::FAILURE
     })
 }
 
-fn code(survived: bool) -> ExitCode {
+fn exit_code(survived: bool) -> ExitCode {
     if survived { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
 fn simulate(options: &Options) -> Result<ExitCode, String> {
     if options.kinds {
-        screen::kinds();
+        screen::print_kinds();
         return Ok(ExitCode::SUCCESS);
     }
     if let Some(file) = &options.total {
-        return total::total(file).map(code);
+        return total::print_total(file).map(exit_code);
     }
     if let Some(seed) = options.seed {
-        return Ok(code(run::one(seed, options.events, options.trace)));
+        return Ok(exit_code(run::run_seed(seed, options.events, options.trace)));
     }
     if options.first_seed.checked_add(options.seeds - 1).is_none() {
         let left = (u64::MAX - options.first_seed).saturating_add(1);
@@ -141,9 +141,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_command_of_a_failure_runs_the_same_again() {
+    fn replay_command_selects_same_run() {
         for (seed, events) in [(17, 5_000), (u64::MAX, 1)] {
-            let command = screen::replay(seed, events);
+            let command = screen::replay_command(seed, events);
             let (_cargo, arguments) = command.split_once(" -- ").expect("arguments of ours");
             let arguments = std::iter::once("simulate").chain(arguments.split(' '));
             let options = Options::try_parse_from(arguments).expect("arguments that we take");
@@ -152,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn options_that_contradict_each_other_are_named() {
+    fn conflicting_options_are_named_in_error() {
         let refused = |arguments: &[&str]| {
             let arguments = std::iter::once(&"simulate").chain(arguments);
             Options::try_parse_from(arguments).expect_err("nonsense").to_string()
@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn more_seeds_than_there_are_is_an_error() {
+    fn seed_range_overflow_is_rejected() {
         let arguments = ["simulate", "--first-seed", "18446744073709551615", "--seeds", "2"];
         let options = Options::try_parse_from(arguments).expect("numbers");
         assert!(simulate(&options).expect_err("there is only one").contains("only 1"));

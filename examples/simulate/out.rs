@@ -8,7 +8,7 @@ use std::sync::Mutex;
 static BROKEN: Mutex<Option<io::Error>> = Mutex::new(None);
 
 /// Prints a line on standard output, unless an earlier one failed.
-pub(crate) fn line(text: impl AsRef<str>) {
+pub(crate) fn print_line(text: impl AsRef<str>) {
     let mut broken = BROKEN.lock().expect("nobody panics with it");
     if broken.is_none() {
         *broken = writeln!(io::stdout(), "{}", text.as_ref()).err();
@@ -16,7 +16,7 @@ pub(crate) fn line(text: impl AsRef<str>) {
 }
 
 /// Prints a line on standard error. If that is closed, there is nowhere to report the error.
-pub(crate) fn note(text: impl AsRef<str>) {
+pub(crate) fn eprint_line(text: impl AsRef<str>) {
     let _nobody_reads_it = writeln!(io::stderr(), "{}", text.as_ref());
 }
 

@@ -12,7 +12,7 @@ use raft_sim::simulation::Report;
 
 use crate::interrupt::{EXIT_CODE, Interrupt};
 use crate::record::{self, Record};
-use crate::{code, out, run, screen};
+use crate::{exit_code, out, run, screen};
 
 /// How often the finished part is appended.
 const PIECE: Duration = Duration::from_secs(120);
@@ -20,39 +20,39 @@ const PIECE: Duration = Duration::from_secs(120);
 /// Runs a campaign, with progress, and prints the result.
 pub(crate) fn run(campaign: &Campaign, file: Option<&Path>) -> Result<ExitCode, String> {
     if let Some(file) = file {
-        record::check(file)?; // Report an unusable file now, not after hours.
+        record::check_appendable(file)?; // Report an unusable file now, not after hours.
     }
     let piece_max = if file.is_some() { PIECE } else { Duration::MAX };
-    let interrupt = Interrupt::stops(&campaign.stop);
-    let (outcome, unsaved) = in_pieces(campaign, file, piece_max);
-    interrupt.let_it_end();
+    let interrupt = Interrupt::install(&campaign.stop);
+    let (outcome, unsaved) = run_in_pieces(campaign, file, piece_max);
+    interrupt.exit_on_next();
     let record = Record::new(campaign, &outcome);
-    screen::table(std::slice::from_ref(&record));
-    screen::verdict(&record);
+    screen::print_totals(std::slice::from_ref(&record));
+    screen::print_verdict(&record);
     for failure in outcome.failures.iter().take(screen::FAILURES_SHOWN) {
-        screen::failure(failure, campaign.events);
+        screen::print_failure(failure, campaign.events);
     }
     if let Some(more) = outcome.failures.len().checked_sub(screen::FAILURES_SHOWN + 1) {
-        out::line(format!("and {} more", more + 1));
+        out::print_line(format!("and {} more", more + 1));
     }
-    if interrupt.seen() {
+    if interrupt.was_pressed() {
         let left = campaign.seeds - outcome.seeds;
-        out::line(format!(
+        out::print_line(format!(
             "interrupted: {} not run",
-            screen::counted(left, "seed was", "seeds were")
+            screen::pluralize(left, "seed was", "seeds were")
         ));
     } else if let Some(first) = outcome.failures.first() {
-        run::tell_in_short(first.seed, campaign.events, Some(&first.broken));
+        run::print_shrunk_trace(first.seed, campaign.events, Some(&first.broken));
     }
     if let Some(error) = unsaved {
         return Err(format!("not appended: {error}"));
     }
-    let interrupted = interrupt.seen() && outcome.failures.is_empty();
-    Ok(if interrupted { ExitCode::from(EXIT_CODE) } else { code(outcome.failures.is_empty()) })
+    let interrupted = interrupt.was_pressed() && outcome.failures.is_empty();
+    Ok(if interrupted { ExitCode::from(EXIT_CODE) } else { exit_code(outcome.failures.is_empty()) })
 }
 
 /// Runs the whole campaign. Also returns the error if the last pieces could not be appended.
-fn in_pieces(
+fn run_in_pieces(
     campaign: &Campaign,
     file: Option<&Path>,
     piece_max: Duration,
@@ -83,7 +83,7 @@ fn in_pieces(
             unsaved.push(Record::new(&piece, &outcome));
             error = record::append(file, &mut unsaved).err();
             if let Some(error) = &error {
-                progress.note(&format!("not appended yet: {error}"));
+                progress.print_line(&format!("not appended yet: {error}"));
             }
         }
         all.add(outcome);
@@ -91,7 +91,7 @@ fn in_pieces(
             break;
         }
     }
-    progress.end();
+    progress.finish();
     (all, error)
 }
 
@@ -100,11 +100,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_pieces_are_the_whole() {
+    fn split_campaign_matches_unsplit_campaign() {
         let directory = tempfile::tempdir().expect("a directory for a moment");
         let file = directory.path().join("results.jsonl");
         let campaign = Campaign { threads: 2, ..Campaign::new(5, 6, 50) };
-        let (outcome, error) = in_pieces(&campaign, Some(&file), Duration::ZERO);
+        let (outcome, error) = run_in_pieces(&campaign, Some(&file), Duration::ZERO);
         assert_eq!((outcome.seeds, error), (6, None));
         let (records, warnings) = record::read(&file).expect("what was appended");
         assert!(records.len() > 1 && warnings.is_empty(), "{} pieces", records.len());
@@ -115,16 +115,16 @@ mod tests {
         }
         assert_eq!(next, 11);
         let events: u64 = records.iter().map(|record| record.counts["events"]).sum();
-        let (whole, _) = in_pieces(&campaign, None, Duration::MAX);
+        let (whole, _) = run_in_pieces(&campaign, None, Duration::MAX);
         assert_eq!(events, whole.report.events);
         assert_eq!(outcome.report, whole.report);
     }
 
     #[test]
-    fn whoever_stops_it_stops_all_pieces() {
+    fn stop_flag_cancels_all_pieces() {
         let campaign = Campaign { threads: 1, ..Campaign::new(1, 1_000, 50) };
         campaign.stop.store(true, Ordering::Relaxed);
-        let (outcome, _) = in_pieces(&campaign, None, Duration::MAX);
+        let (outcome, _) = run_in_pieces(&campaign, None, Duration::MAX);
         assert_eq!(outcome.seeds, 0);
     }
 }

@@ -44,7 +44,7 @@ impl Record {
             unix_time: SystemTime::now()
                 .duration_since(UNIX_EPOCH)
                 .map_or(0, |since| since.as_secs()),
-            commit: commit(),
+            commit: git_commit(),
             first_seed: campaign.first_seed,
             seeds: outcome.seeds,
             events_per_seed: campaign.events,
@@ -62,7 +62,7 @@ impl Record {
 }
 
 /// The commit of the source directory when this was first called.
-fn commit() -> Option<String> {
+fn git_commit() -> Option<String> {
     static COMMIT: OnceLock<Option<String>> = OnceLock::new();
     let find = || {
         let git = |arguments: &[&str]| {
@@ -80,8 +80,8 @@ fn commit() -> Option<String> {
 }
 
 /// Checks whether results can be appended: the file must be empty, or have only campaigns.
-pub(crate) fn check(file: &Path) -> Result<(), String> {
-    commit(); // Determined now, because the source may change during the campaign.
+pub(crate) fn check_appendable(file: &Path) -> Result<(), String> {
+    git_commit(); // Determined now, because the source may change during the campaign.
     if file.metadata().is_ok_and(|about| about.len() > 0) {
         read(file)?;
     }
@@ -173,7 +173,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn failures_are_named_up_to_a_bound_and_all_counted() {
+    fn record_caps_listed_failures_but_counts_all() {
         let line = serde_json::to_string(&record(1, 100, 33)).unwrap();
         let again: Record = serde_json::from_str(&line).unwrap();
         assert_eq!((again.failed.len(), again.failed_count()), (FAILED_MAX, 33));
@@ -185,7 +185,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn a_torn_line_costs_no_other() {
+    fn torn_line_does_not_affect_other_records() {
         let directory = tempfile::tempdir().unwrap();
         let file = directory.path().join("results.jsonl");
         append(&file, &mut vec![record(1, 10, 0), record(11, 10, 0)]).unwrap();
@@ -199,14 +199,14 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn what_is_no_campaign_is_refused() {
+    fn file_with_foreign_content_is_rejected() {
         let directory = tempfile::tempdir().unwrap();
         let file = directory.path().join("results.jsonl");
         for (text, why) in [("", "no campaign in it"), ("\n", "no campaign"), ("# A\n", "line 1")] {
             std::fs::write(&file, text).unwrap();
             assert!(read(&file).unwrap_err().contains(why), "{text:?}");
         }
-        check(&file).expect_err("somebody else's file");
+        check_appendable(&file).expect_err("somebody else's file");
         let never = Record { seconds: -1e300, ..record(1, 10, 0) };
         std::fs::write(&file, serde_json::to_string(&never).unwrap()).unwrap();
         assert!(read(&file).unwrap_err().contains("it took"));

@@ -4,7 +4,7 @@ use raft_sim::campaign::{Broken, quietly};
 use raft_sim::shrink::shrink;
 use raft_sim::simulation::{Listener, Plan, Report, Watch, simulate};
 
-use crate::leaderboard::Voters;
+use crate::leaderboard::VotingWorkload;
 use crate::{out, screen};
 
 /// The maximum number of runs to shrink a failing one.
@@ -12,26 +12,26 @@ const SHRINK_RUNS_MAX: usize = 1_000;
 
 /// Runs a plan; panics if an invariant breaks.
 pub(crate) fn run(plan: &Plan, watch: Watch) -> Report {
-    simulate(plan, Voters::of_seed(plan.seed), watch)
+    simulate(plan, VotingWorkload::from_seed(plan.seed), watch)
 }
 
 /// Runs one seed, with or without its story. Returns whether it survived.
-pub(crate) fn one(seed: u64, events: u64, trace: bool) -> bool {
-    let lines: Option<Listener> = trace.then(|| Box::new(out::line) as Listener);
+pub(crate) fn run_seed(seed: u64, events: u64, trace: bool) -> bool {
+    let lines: Option<Listener> = trace.then(|| Box::new(out::print_line) as Listener);
     let watch = Watch { lines, ..Watch::default() };
     let ended = quietly(|| run(&Plan::new(seed, events), watch));
     if trace {
-        out::line("");
+        out::print_line("");
     }
     match ended {
         Ok(report) => {
-            screen::report(seed, &report);
+            screen::print_report(seed, &report);
             true
         }
         Err(broken) => {
-            out::line(format!("seed {seed} FAILED: {broken}"));
+            out::print_line(format!("seed {seed} FAILED: {broken}"));
             if !trace {
-                tell_in_short(seed, events, Some(&broken));
+                print_shrunk_trace(seed, events, Some(&broken));
             }
             false
         }
@@ -39,9 +39,9 @@ pub(crate) fn one(seed: u64, events: u64, trace: bool) -> bool {
 }
 
 /// Shrinks a failing seed, and prints its story.
-pub(crate) fn tell_in_short(seed: u64, events: u64, told: Option<&Broken>) {
-    out::note(format!("making seed {seed} small, in at most {SHRINK_RUNS_MAX} runs …"));
+pub(crate) fn print_shrunk_trace(seed: u64, events: u64, told: Option<&Broken>) {
+    out::eprint_line(format!("making seed {seed} small, in at most {SHRINK_RUNS_MAX} runs …"));
     let shrinking = shrink(&run, &Plan::new(seed, events), told, SHRINK_RUNS_MAX);
-    out::line(format!("\nseed {seed}, as small as it gets:\n"));
-    out::line(shrinking.to_string());
+    out::print_line(format!("\nseed {seed}, as small as it gets:\n"));
+    out::print_line(shrinking.to_string());
 }

@@ -52,13 +52,16 @@ impl Progress {
         }
         let mut report = before.report.clone();
         report.add(now.report);
-        let words = self.words(&report, before.failures.len() + now.failed);
+        let words = self.status_parts(&report, before.failures.len() + now.failed);
         let seeds = before.seeds + now.seeds;
         if self.bar.is_hidden() {
             *next = Instant::now() + LINE_INTERVAL;
             let percent = seeds as f64 * 100.0 / self.seeds as f64;
-            let (done, all) = (grouped(seeds), grouped(self.seeds));
-            out::note(format!("{done} of {all} seeds ({percent:.0} %): {}", words.join(", ")));
+            let (done, all) = (format_thousands(seeds), format_thousands(self.seeds));
+            out::eprint_line(format!(
+                "{done} of {all} seeds ({percent:.0} %): {}",
+                words.join(", ")
+            ));
         } else {
             *next = Instant::now() + BAR_INTERVAL;
             self.bar.set_position(seeds);
@@ -66,38 +69,42 @@ impl Progress {
         }
     }
 
-    fn words(&self, report: &Report, failed: usize) -> Vec<String> {
+    fn status_parts(&self, report: &Report, failed: usize) -> Vec<String> {
         let per_second = report.events as f64 / self.started.elapsed().as_secs_f64();
         let mut words = vec![
-            format!("{} events ({} a second)", grouped(report.events), grouped(per_second as u64)),
+            format!(
+                "{} events ({} a second)",
+                format_thousands(report.events),
+                format_thousands(per_second as u64)
+            ),
             format!(
                 "{}, {}, {}, {}, {}",
-                counted(report.elections, "election", "elections"),
-                counted(report.crashes, "crash", "crashes"),
-                counted(report.partitions, "partition", "partitions"),
-                counted(report.disk_faults(), "disk fault", "disk faults"),
-                counted(report.changes_committed, "membership change", "membership changes"),
+                pluralize(report.elections, "election", "elections"),
+                pluralize(report.crashes, "crash", "crashes"),
+                pluralize(report.partitions, "partition", "partitions"),
+                pluralize(report.disk_faults(), "disk fault", "disk faults"),
+                pluralize(report.changes_committed, "membership change", "membership changes"),
             ),
-            format!("{} simulated", span(report.simulated)),
+            format!("{} simulated", format_duration(report.simulated)),
         ];
         if failed > 0 {
-            words.push(counted(failed as u64, "SEED FAILED", "SEEDS FAILED"));
+            words.push(pluralize(failed as u64, "SEED FAILED", "SEEDS FAILED"));
         }
         words
     }
 
     /// Prints a line without disturbing the bar.
-    pub(crate) fn note(&self, text: &str) {
-        self.bar.suspend(|| out::note(text));
+    pub(crate) fn print_line(&self, text: &str) {
+        self.bar.suspend(|| out::eprint_line(text));
     }
 
-    pub(crate) fn end(self) {
+    pub(crate) fn finish(self) {
         self.bar.finish_and_clear();
     }
 }
 
 /// Prints the sum of all records as a table.
-pub(crate) fn table(records: &[Record]) {
+pub(crate) fn print_totals(records: &[Record]) {
     let mut counts: BTreeMap<&str, u64> = BTreeMap::new();
     for (name, count) in records.iter().flat_map(|record| &record.counts) {
         *counts.entry(name).or_default() += count;
@@ -109,39 +116,41 @@ pub(crate) fn table(records: &[Record]) {
             let count = counts.remove(name.as_str())?;
             Some((name, count))
         });
-        columns(about, &taken.collect::<Vec<_>>());
+        print_columns(about, &taken.collect::<Vec<_>>());
     }
     // Counts that only older versions had.
     let rest = counts.into_iter().map(|(name, count)| (name.to_owned(), count));
-    columns("no longer counted", &rest.collect::<Vec<_>>());
+    print_columns("no longer counted", &rest.collect::<Vec<_>>());
     let seeds: u64 = records.iter().map(|record| record.seeds).sum();
     let seconds: f64 = records.iter().map(|record| record.seconds).sum();
     let cores: f64 = records.iter().map(|record| record.seconds * record.threads as f64).sum();
-    out::line(format!(
+    out::print_line(format!(
         "\n{}, {} simulated in {}: {} events a second on each core",
-        counted(seeds, "seed", "seeds"),
-        span(Duration::from_secs(simulated)),
-        span(Duration::from_secs_f64(seconds)),
-        grouped((events as f64 / cores.max(1e-9)) as u64)
+        pluralize(seeds, "seed", "seeds"),
+        format_duration(Duration::from_secs(simulated)),
+        format_duration(Duration::from_secs_f64(seconds)),
+        format_thousands((events as f64 / cores.max(1e-9)) as u64)
     ));
 }
 
 /// Prints which seeds failed.
-pub(crate) fn verdict(record: &Record) {
+pub(crate) fn print_verdict(record: &Record) {
     let failed = record.failed_count();
     let text = match failed {
         0 => "none failed".to_owned(),
-        _ => format!("{} FAILED: {}", grouped(failed), seeds(&record.failed, failed)),
+        _ => {
+            format!("{} FAILED: {}", format_thousands(failed), format_seeds(&record.failed, failed))
+        }
     };
-    out::line(text);
+    out::print_line(text);
 }
 
 /// `3, 7 and 31 more`.
-pub(crate) fn seeds(named: &[u64], all: u64) -> String {
+pub(crate) fn format_seeds(named: &[u64], all: u64) -> String {
     let shown: Vec<String> = named.iter().take(FAILURES_SHOWN).map(u64::to_string).collect();
     let more = all.saturating_sub(shown.len() as u64);
     let text = shown.join(", ");
-    if more == 0 { text } else { format!("{text} and {} more", grouped(more)) }
+    if more == 0 { text } else { format!("{text} and {} more", format_thousands(more)) }
 }
 
 /// The name of the simulated time in a report.
@@ -152,20 +161,20 @@ const STRIKES: &str = "strikes as ";
 const WIDTH: usize = 120;
 
 /// Prints a table whose rows run down the first column, then down the next.
-fn columns(about: &str, rows: &[(String, u64)]) {
+fn print_columns(about: &str, rows: &[(String, u64)]) {
     if rows.is_empty() {
         return;
     }
-    out::line(format!("\n{about}"));
-    for line in layout(rows) {
-        out::line(line);
+    out::print_line(format!("\n{about}"));
+    for line in layout_columns(rows) {
+        out::print_line(line);
     }
 }
 
-fn layout(rows: &[(String, u64)]) -> Vec<String> {
+fn layout_columns(rows: &[(String, u64)]) -> Vec<String> {
     let rows: Vec<(&str, String)> = rows
         .iter()
-        .map(|(name, count)| (name.strip_prefix(STRIKES).unwrap_or(name), grouped(*count)))
+        .map(|(name, count)| (name.strip_prefix(STRIKES).unwrap_or(name), format_thousands(*count)))
         .collect();
     let longest = |of: &dyn Fn(&(&str, String)) -> usize| rows.iter().map(of).max().unwrap_or(0);
     let (names, counts) = (longest(&|row| row.0.len()), longest(&|row| row.1.len()).max(9));
@@ -179,44 +188,44 @@ fn layout(rows: &[(String, u64)]) -> Vec<String> {
 }
 
 /// Prints the names of all counts, with their meanings.
-pub(crate) fn kinds() {
+pub(crate) fn print_kinds() {
     for Section { name: about, counts } in Report::sections() {
-        out::line(format!("\n{about}"));
+        out::print_line(format!("\n{about}"));
         for (name, about) in counts {
             let name = name.strip_prefix(STRIKES).unwrap_or(&name).to_owned();
-            out::line(format!("  {name:<46} {about}").trim_end());
+            out::print_line(format!("  {name:<46} {about}").trim_end());
         }
     }
 }
 
-pub(crate) fn report(seed: u64, report: &Report) {
-    out::line(format!("seed {seed} survives, digest {:032x}", report.digest));
+pub(crate) fn print_report(seed: u64, report: &Report) {
+    out::print_line(format!("seed {seed} survives, digest {:032x}", report.digest));
     let counts: BTreeMap<String, u64> = report.counts().into_iter().collect();
     for Section { name: about, counts: names } in Report::sections() {
         let of = |(name, _): (String, _)| (counts.get(&name).copied().unwrap_or(0), name);
         let happened = names.into_iter().map(of).filter(|(count, _)| *count > 0);
-        columns(about, &happened.map(|(count, name)| (name, count)).collect::<Vec<_>>());
+        print_columns(about, &happened.map(|(count, name)| (name, count)).collect::<Vec<_>>());
     }
 }
 
-pub(crate) fn failure(failure: &Failure, events: u64) {
+pub(crate) fn print_failure(failure: &Failure, events: u64) {
     let Failure { seed, broken } = failure;
-    out::line(format!("\nseed {seed} FAILED: {broken}"));
-    out::line(format!("  its story: {}", replay(*seed, events)));
+    out::print_line(format!("\nseed {seed} FAILED: {broken}"));
+    out::print_line(format!("  its story: {}", replay_command(*seed, events)));
 }
 
 /// The command that runs a single seed and prints its whole story.
-pub(crate) fn replay(seed: u64, events: u64) -> String {
+pub(crate) fn replay_command(seed: u64, events: u64) -> String {
     format!("cargo run --release --example simulate -- --seed {seed} --events {events} --trace")
 }
 
 /// `1 seed`, `1,234 seeds`.
-pub(crate) fn counted(number: u64, one: &str, many: &str) -> String {
-    format!("{} {}", grouped(number), if number == 1 { one } else { many })
+pub(crate) fn pluralize(number: u64, one: &str, many: &str) -> String {
+    format!("{} {}", format_thousands(number), if number == 1 { one } else { many })
 }
 
 /// `1,234,567`.
-pub(crate) fn grouped(number: u64) -> String {
+pub(crate) fn format_thousands(number: u64) -> String {
     let digits = number.to_string();
     let mut text = String::new();
     for (place, digit) in digits.chars().enumerate() {
@@ -229,7 +238,7 @@ pub(crate) fn grouped(number: u64) -> String {
 }
 
 /// `3.2 years`, `5.1 days`, `7.0 hours`.
-fn span(time: Duration) -> String {
+fn format_duration(time: Duration) -> String {
     const HOUR: f64 = 3_600.0;
     let seconds = time.as_secs_f64();
     let units = [
@@ -248,27 +257,28 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lists_say_what_they_leave_out() {
-        assert_eq!(seeds(&[3, 7], 2), "3, 7");
-        assert_eq!(seeds(&[3, 7], 33), "3, 7 and 31 more");
-        assert_eq!(counted(1, "seed", "seeds"), "1 seed");
-        assert_eq!(counted(1_000, "seed", "seeds"), "1,000 seeds");
+    fn seed_lists_and_counts_show_totals() {
+        assert_eq!(format_seeds(&[3, 7], 2), "3, 7");
+        assert_eq!(format_seeds(&[3, 7], 33), "3, 7 and 31 more");
+        assert_eq!(pluralize(1, "seed", "seeds"), "1 seed");
+        assert_eq!(pluralize(1_000, "seed", "seeds"), "1,000 seeds");
     }
 
     #[test]
-    fn a_table_keeps_to_its_width_and_loses_nothing() {
+    fn table_fits_width_and_keeps_all_rows() {
         let rows: Vec<(String, u64)> = Report::default().counts();
-        let lines = layout(&rows);
+        let lines = layout_columns(&rows);
         assert!(lines.iter().all(|line| line.len() <= WIDTH), "{lines:#?}");
         let numbers = lines.iter().flat_map(|line| line.split(' ')).filter(|word| *word == "0");
         assert_eq!(numbers.count(), rows.len());
     }
 
     #[test]
-    fn numbers_and_spans_are_for_people() {
-        let of = [0, 999, 1_000, 1_234_567].map(grouped);
+    fn numbers_and_durations_are_human_readable() {
+        let of = [0, 999, 1_000, 1_234_567].map(format_thousands);
         assert_eq!(of, ["0", "999", "1,000", "1,234,567"]);
-        let of = [3, 90, 7_200, 86_400 * 3, 86_400 * 3_653].map(|it| span(Duration::from_secs(it)));
+        let of = [3, 90, 7_200, 86_400 * 3, 86_400 * 3_653]
+            .map(|it| format_duration(Duration::from_secs(it)));
         assert_eq!(of, ["3.0 seconds", "1.5 minutes", "2.0 hours", "3.0 days", "10.0 years"]);
     }
 }

@@ -8,39 +8,41 @@ use crate::record::{self, Record};
 use crate::{out, screen};
 
 /// Prints the sum of all records. Returns whether all seeds survived.
-pub(crate) fn total(file: &Path) -> Result<bool, String> {
+pub(crate) fn print_total(file: &Path) -> Result<bool, String> {
     let (records, warnings) = record::read(file)?;
     for warning in warnings {
-        out::note(format!("warning: {warning}"));
+        out::eprint_line(format!("warning: {warning}"));
     }
-    let Counted { counted, again, twice } = count_once(&records);
-    screen::table(&counted);
+    let Deduplicated { counted, again, twice } = deduplicate(&records);
+    screen::print_totals(&counted);
     if again > 0 {
-        let lines = screen::counted(again, "line", "lines");
-        out::line(format!("{lines} of seeds that the same code had run before: counted once"));
+        let lines = screen::pluralize(again, "line", "lines");
+        out::print_line(format!(
+            "{lines} of seeds that the same code had run before: counted once"
+        ));
     }
     for line in twice {
-        out::note(format!("warning: {line}"));
+        out::eprint_line(format!("warning: {line}"));
     }
     // Includes records that do not count again: a seed may have failed only in one of them.
     let failed: Vec<&Record> = records.iter().filter(|it| it.failed_count() > 0).collect();
     for record in &failed {
         let commit = record.commit.as_deref().unwrap_or("unknown code");
-        let (first, last) = ends(record);
-        out::line(format!(
+        let (first, last) = seed_range(record);
+        out::print_line(format!(
             "FAILED: {} of the seeds {first} to {last} of {commit}, {} events: {}",
-            screen::grouped(record.failed_count()),
-            screen::grouped(record.events_per_seed),
-            screen::seeds(&record.failed, record.failed_count())
+            screen::format_thousands(record.failed_count()),
+            screen::format_thousands(record.events_per_seed),
+            screen::format_seeds(&record.failed, record.failed_count())
         ));
     }
     if failed.is_empty() {
-        out::line("none failed");
+        out::print_line("none failed");
     }
     Ok(failed.is_empty())
 }
 
-struct Counted {
+struct Deduplicated {
     /// The records that count.
     counted: Vec<Record>,
     /// How many records do not count, because other records have all their seeds.
@@ -50,11 +52,11 @@ struct Counted {
 }
 
 /// Larger records come first, so that the records within them are recognized.
-fn count_once(records: &[Record]) -> Counted {
+fn deduplicate(records: &[Record]) -> Deduplicated {
     let mut order: Vec<usize> = (0..records.len()).collect();
     order.sort_by_key(|&place| std::cmp::Reverse(records[place].seeds));
     let mut counts = BTreeSet::new();
-    let mut all = Counted { counted: Vec::new(), again: 0, twice: Vec::new() };
+    let mut all = Deduplicated { counted: Vec::new(), again: 0, twice: Vec::new() };
     for place in order {
         let record = &records[place];
         let known =
@@ -71,7 +73,7 @@ fn count_once(records: &[Record]) -> Counted {
             .collect();
         overlaps.sort_unstable();
         let overlaps = merge(&overlaps);
-        if record.seeds > 0 && overlaps == [ends(record)] {
+        if record.seeds > 0 && overlaps == [seed_range(record)] {
             all.again += 1;
             continue;
         }
@@ -86,12 +88,12 @@ fn count_once(records: &[Record]) -> Counted {
 }
 
 /// The first and the last seed of a record.
-fn ends(record: &Record) -> (u64, u64) {
+fn seed_range(record: &Record) -> (u64, u64) {
     (record.first_seed, record.first_seed.saturating_add(record.seeds.saturating_sub(1)))
 }
 
 fn overlap(one: &Record, other: &Record) -> Option<(u64, u64)> {
-    let (one, other) = (ends(one), ends(other));
+    let (one, other) = (seed_range(one), seed_range(other));
     let both = (one.0.max(other.0), one.1.min(other.1));
     (both.0 <= both.1).then_some(both)
 }
@@ -113,38 +115,38 @@ mod tests {
     use super::*;
     use crate::record::tests::record;
 
-    fn counted(records: &[Record]) -> (Vec<u64>, u64, usize) {
-        let Counted { counted, again, twice } = count_once(records);
+    fn dedup_summary(records: &[Record]) -> (Vec<u64>, u64, usize) {
+        let Deduplicated { counted, again, twice } = deduplicate(records);
         (counted.iter().map(|it| it.first_seed).collect(), again, twice.len())
     }
 
     #[test]
-    fn the_same_seeds_count_once() {
+    fn duplicate_seeds_count_once() {
         let all = record(1, 100, 0);
         // The same record again, a part of it, and two halves with a later record across both.
-        assert_eq!(counted(&[all.clone(), all.clone()]), (vec![1], 1, 0));
-        assert_eq!(counted(&[record(21, 10, 0), all.clone()]), (vec![1], 1, 0));
+        assert_eq!(dedup_summary(&[all.clone(), all.clone()]), (vec![1], 1, 0));
+        assert_eq!(dedup_summary(&[record(21, 10, 0), all.clone()]), (vec![1], 1, 0));
         let pieces = [record(1, 60, 0), record(61, 60, 0), record(50, 20, 0)];
-        assert_eq!(counted(&pieces), (vec![1, 61], 1, 0));
+        assert_eq!(dedup_summary(&pieces), (vec![1, 61], 1, 0));
         // Only some seeds are the same, which is reported.
-        assert_eq!(counted(&[all.clone(), record(91, 20, 0)]), (vec![1, 91], 0, 1));
+        assert_eq!(dedup_summary(&[all.clone(), record(91, 20, 0)]), (vec![1, 91], 0, 1));
         // Other code, or unknown code.
         let other = Record { commit: Some("def".to_owned()), ..all.clone() };
-        assert_eq!(counted(&[all.clone(), other]), (vec![1, 1], 0, 0));
+        assert_eq!(dedup_summary(&[all.clone(), other]), (vec![1, 1], 0, 0));
         let dirty = Record { commit: Some("abc-dirty".to_owned()), ..all.clone() };
-        assert_eq!(counted(&[dirty.clone(), dirty]), (vec![1, 1], 0, 0));
+        assert_eq!(dedup_summary(&[dirty.clone(), dirty]), (vec![1, 1], 0, 0));
         let longer = Record { events_per_seed: 11, ..all.clone() };
-        assert_eq!(counted(&[all, longer]), (vec![1, 1], 0, 0));
+        assert_eq!(dedup_summary(&[all, longer]), (vec![1, 1], 0, 0));
     }
 
     #[test]
-    fn a_record_that_failed_fails_all() {
+    fn one_failed_record_fails_total() {
         let directory = tempfile::tempdir().unwrap();
         let file = directory.path().join("results.jsonl");
         record::append(&file, &mut vec![record(1, 10, 0)]).unwrap();
-        assert_eq!(total(&file), Ok(true));
+        assert_eq!(print_total(&file), Ok(true));
         record::append(&file, &mut vec![record(1, 10, 1)]).unwrap();
-        assert_eq!(total(&file), Ok(false));
-        assert!(total(&directory.path().join("nothing")).is_err());
+        assert_eq!(print_total(&file), Ok(false));
+        assert!(print_total(&directory.path().join("nothing")).is_err());
     }
 }

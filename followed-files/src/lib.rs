@@ -81,12 +81,12 @@ pub enum News {
     Ended(String),
 }
 
-type Make<T> = Box<dyn Fn(&[Content]) -> Result<T, FileError> + Send + Sync>;
+type Loader<T> = Box<dyn Fn(&[Content]) -> Result<T, FileError> + Send + Sync>;
 
 /// A value made from files, which is replaced when they change.
 pub struct Followed<T> {
     paths: Vec<PathBuf>,
-    make: Make<T>,
+    make: Loader<T>,
     current: watch::Sender<Arc<T>>,
     /// The contents that the first value was made from.
     first: Vec<Vec<u8>>,
@@ -110,7 +110,7 @@ impl<T: Send + Sync + 'static> Followed<T> {
     ) -> Result<Self, FileError> {
         let contents = read_all(&paths)?;
         let current = watch::Sender::new(Arc::new(make(&contents)?));
-        Ok(Self { paths, make: Box::new(make), current, first: bytes_of(contents) })
+        Ok(Self { paths, make: Box::new(make), current, first: into_bytes(contents) })
     }
 
     /// The value in use.
@@ -128,13 +128,13 @@ impl<T: Send + Sync + 'static> Followed<T> {
     /// Follows the files for ever, and reports every change to `tell`. Needs a tokio runtime with
     /// time enabled.
     pub async fn follow(self: Arc<Self>, tell: impl Fn(News)) {
-        let mut watch = Watch::new(&self);
+        let mut watch = Watcher::new(&self);
         loop {
             tokio::time::sleep(LOOK_INTERVAL).await;
             let this = Arc::clone(&self);
             // A blocking thread reads the files, because a file system may hang.
             let looked = tokio::task::spawn_blocking(move || {
-                let news = watch.look(&this);
+                let news = watch.check_files(&this);
                 (watch, news)
             });
             let news;
@@ -150,23 +150,23 @@ impl<T: Send + Sync + 'static> Followed<T> {
 }
 
 /// The result of one read of the files: their bytes, or the error.
-type Seen = Result<Vec<Vec<u8>>, String>;
+type ReadResult = Result<Vec<Vec<u8>>, String>;
 
-struct Watch {
+struct Watcher {
     used: Vec<Vec<u8>>,
     /// The result of the last read.
-    seen: Option<Seen>,
+    seen: Option<ReadResult>,
     /// The unusable result that was reported last.
-    refused: Option<Seen>,
+    refused: Option<ReadResult>,
 }
 
-impl Watch {
+impl Watcher {
     fn new<T>(followed: &Followed<T>) -> Self {
         Self { used: followed.first.clone(), seen: None, refused: None }
     }
 
-    fn look<T>(&mut self, followed: &Followed<T>) -> Option<News> {
-        let now = read_all(&followed.paths).map(bytes_of).map_err(|why| why.to_string());
+    fn check_files<T>(&mut self, followed: &Followed<T>) -> Option<News> {
+        let now = read_all(&followed.paths).map(into_bytes).map_err(|why| why.to_string());
         let again = self.seen.as_ref() == Some(&now);
         self.seen = Some(now.clone());
         if now.as_ref() == Ok(&self.used) {
@@ -196,7 +196,7 @@ impl Watch {
     }
 }
 
-fn bytes_of(contents: Vec<Content>) -> Vec<Vec<u8>> {
+fn into_bytes(contents: Vec<Content>) -> Vec<Vec<u8>> {
     contents.into_iter().map(|content| content.bytes).collect()
 }
 
@@ -228,7 +228,7 @@ mod tests {
     use super::*;
 
     /// Requires that two files have the same contents.
-    fn same(contents: &[Content]) -> Result<Vec<u8>, FileError> {
+    fn require_equal(contents: &[Content]) -> Result<Vec<u8>, FileError> {
         let [one, other] = contents else { panic!("two files") };
         match one.bytes == other.bytes {
             true => Ok(one.bytes.clone()),
@@ -237,20 +237,22 @@ mod tests {
     }
 
     #[test]
-    fn only_what_is_usable_and_at_rest_takes_the_place_of_what_is_in_use() {
+    fn value_is_replaced_only_by_valid_and_stable_files() {
         let dir = tempfile::tempdir().unwrap();
         let paths = ["one", "other"].map(|name| dir.path().join(name));
         let write = |place: usize, text: &str| fs::write(&paths[place], text).unwrap();
-        assert!(Followed::open(paths.to_vec(), same).is_err(), "nothing is there");
+        assert!(Followed::open(paths.to_vec(), require_equal).is_err(), "nothing is there");
         write(0, "a");
         write(1, "b");
-        let why = Followed::open(paths.to_vec(), same).unwrap_err().to_string();
+        let why = Followed::open(paths.to_vec(), require_equal).unwrap_err().to_string();
         assert!(why.ends_with("other: it differs"), "{why}");
         write(1, "a");
-        let followed = Followed::open(paths.to_vec(), same).unwrap();
-        let mut watch = Watch::new(&followed);
+        let followed = Followed::open(paths.to_vec(), require_equal).unwrap();
+        let mut watch = Watcher::new(&followed);
         let mut looks = |count| {
-            (0..count).filter(|_| matches!(watch.look(&followed), Some(News::Replaced))).count()
+            (0..count)
+                .filter(|_| matches!(watch.check_files(&followed), Some(News::Replaced)))
+                .count()
         };
         let current = || String::from_utf8(followed.current().to_vec()).unwrap();
         assert_eq!((looks(3), current()), (0, "a".to_owned()), "nothing has changed");

@@ -14,8 +14,8 @@ mod envelopes {
     pub mod steps;
 }
 
-use envelopes::life::Life;
-use envelopes::steps::{life, step};
+use envelopes::life::Scenario;
+use envelopes::steps::{any_scenario, step};
 use libfuzzer_sys::fuzz_target;
 use proptest::strategy::{Strategy, ValueTree};
 use proptest::test_runner::{Config, RngAlgorithm, TestRng, TestRunner};
@@ -25,13 +25,15 @@ const STEPS_MAX: usize = 60;
 
 fuzz_target!(|input: &[u8]| {
     let mut seeds = input.chunks(4);
-    let Some(life) = seeds.next().map(|seed| drawn(&life(), seed)) else { return };
+    let Some(life) = seeds.next().map(|seed| generate_from_seed(&any_scenario(), seed)) else {
+        return;
+    };
     let one = step();
-    let steps = seeds.take(STEPS_MAX).map(|seed| drawn(&one, seed)).collect();
-    Life { steps, ..life }.live();
+    let steps = seeds.take(STEPS_MAX).map(|seed| generate_from_seed(&one, seed)).collect();
+    Scenario { steps, ..life }.run();
 });
 
-fn drawn<S: Strategy>(strategy: &S, seed: &[u8]) -> S::Value {
+fn generate_from_seed<S: Strategy>(strategy: &S, seed: &[u8]) -> S::Value {
     let mut whole = [0; 32];
     whole[..seed.len()].copy_from_slice(seed);
     let random = TestRng::from_seed(RngAlgorithm::ChaCha, &whole);

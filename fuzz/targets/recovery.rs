@@ -13,15 +13,15 @@ mod arbitrary {
     pub(crate) mod verdict;
 }
 
-use arbitrary::interpreter::interpret;
-use arbitrary::verdict::{Verdict, contents, judge, open};
+use arbitrary::interpreter::build_directory;
+use arbitrary::verdict::{Verdict, check_open_result, contents, open};
 use libfuzzer_sys::fuzz_target;
 
 fuzz_target!(|input: &[u8]| {
-    let directory = interpret(input);
+    let directory = build_directory(input);
     let before = contents(&directory.disk);
     let outcome = open(&directory.disk, &directory.config);
-    if judge(&directory, outcome) == Verdict::Refused {
+    if check_open_result(&directory, outcome) == Verdict::Refused {
         assert!(contents(&directory.disk) == before, "refused, and changed");
     }
 });

@@ -46,13 +46,13 @@ mod variables;
 #[doc(hidden)]
 pub use embedded::{Embedded, run_embedded};
 use generated::{CompletionsArgs, ManArgs};
-use log_lines::LogLines;
+use log_lines::LogWriter;
 
 /// A leaderboard replicated with Raft
 #[derive(Debug, Parser)]
 #[command(
     name = "leaderboard",
-    version = Build::own().to_string(),
+    version = Build::current().to_string(),
     propagate_version = true,
     arg_required_else_help = true,
     after_help = "Options come from flags, then LEADERBOARD_… variables, then the file of --config.\n\
@@ -89,7 +89,7 @@ struct CommonArgs {
         global = true,
         env = "LEADERBOARD_LOG",
         value_name = "FILTER",
-        value_parser = log_filter
+        value_parser = parse_log_filter
     )]
     log: Option<String>,
     /// Stop when standard input closes, for a parent process that must not leave children behind
@@ -177,7 +177,8 @@ fn run(args: &[OsString], launcher: Option<PathBuf>) -> ExitCode {
             // The text after the usage names all options.
             let message = error.to_string();
             let message = message.split("\nUsage:").next().unwrap_or_default();
-            let _ = io::stderr().write_all(variables::behind(message, args).as_bytes());
+            let _ =
+                io::stderr().write_all(variables::env_hints_for_error(message, args).as_bytes());
             return ExitCode::from(u8::try_from(error.exit_code()).unwrap_or(BAD_USAGE));
         }
     };
@@ -187,44 +188,46 @@ fn run(args: &[OsString], launcher: Option<PathBuf>) -> ExitCode {
     if !matches!(cli.command, Command::Log(_)) {
         start_logging(&cli); // `leaderboard log` itself tells what is damaged.
     }
-    if let Some(done) = run_alone(&cli) {
+    if let Some(done) = run_sync(&cli) {
         return done;
     }
     match &mut cli.command {
-        Command::Node(node) => open_files::fit(&mut node.args.connections_max, 1),
+        Command::Node(node) => open_files::fit_connection_limit(&mut node.args.connections_max, 1),
         // A client that follows a stream needs a connection to a node too.
-        Command::Balancer(args) => open_files::fit(&mut args.connections_max, 2),
+        Command::Balancer(args) => open_files::fit_connection_limit(&mut args.connections_max, 2),
         Command::Client(command) if command.opens_many_files() => open_files::raise_limit(),
         _ => {}
     }
     let runtime = match &cli.command {
-        Command::Node(node) => node.args.threads.runtime(),
-        Command::Balancer(args) => args.threads.runtime(),
+        Command::Node(node) => node.args.threads.build_runtime(),
+        Command::Balancer(args) => args.threads.build_runtime(),
         // A command blocks on files and the terminal, and its connections must go on meanwhile.
         _ => tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build(),
     };
     let runtime = match runtime {
         Ok(runtime) => runtime,
-        Err(error) => return failed(FAILED, &format!("cannot start the runtime: {error}"), &cli),
+        Err(error) => {
+            return report_failure(FAILED, &format!("cannot start the runtime: {error}"), &cli);
+        }
     };
-    let ended = runtime.block_on(async { obey(&cli, shutdown(&cli)?).await });
+    let ended = runtime.block_on(async { run_async(&cli, shutdown_signal(&cli)?).await });
     // A thread that reads a long log or hangs on a disk must not keep the process from ending.
     runtime.shutdown_timeout(Duration::from_secs(1));
     match ended {
         Ok(()) => {
-            LogLines::flush();
+            LogWriter::flush();
             ExitCode::SUCCESS
         }
         Err(Failure { exit_code, message }) => {
-            let message = format!("{message}\n{}", variables::behind(&message, args));
-            failed(exit_code, message.trim_end(), &cli)
+            let message = format!("{message}\n{}", variables::env_hints_for_error(&message, args));
+            report_failure(exit_code, message.trim_end(), &cli)
         }
     }
 }
 
 /// Runs the command if it needs neither a cluster nor a runtime; otherwise returns `None`. Such a
 /// command may be interrupted at any time.
-fn run_alone(cli: &Cli) -> Option<ExitCode> {
+fn run_sync(cli: &Cli) -> Option<ExitCode> {
     Some(match &cli.command {
         Command::Log(args) => {
             open_files::raise_limit(); // All files of a long log are open at once.
@@ -237,18 +240,20 @@ fn run_alone(cli: &Cli) -> Option<ExitCode> {
                 let written = io::stdout().write_all(line.as_bytes());
                 match written.and_then(|()| io::stderr().write_all(key.as_bytes())) {
                     Ok(()) => ExitCode::SUCCESS,
-                    Err(error) => failed(FAILED, &format!("cannot write the key: {error}"), cli),
+                    Err(error) => {
+                        report_failure(FAILED, &format!("cannot write the key: {error}"), cli)
+                    }
                 }
             }
-            Err(why) => failed(FAILED, &why, cli),
+            Err(why) => report_failure(FAILED, &why, cli),
         },
         Command::Completions(args) => {
-            generated::completions(args);
+            generated::print_completions(args);
             ExitCode::SUCCESS
         }
-        Command::Man(args) => match generated::man(args) {
+        Command::Man(args) => match generated::write_man_pages(args) {
             Ok(()) => ExitCode::SUCCESS,
-            Err(why) => failed(FAILED, &why, cli),
+            Err(why) => report_failure(FAILED, &why, cli),
         },
         _ => return None,
     })
@@ -256,20 +261,20 @@ fn run_alone(cli: &Cli) -> Option<ExitCode> {
 
 /// Reads flags, environment and configuration file.
 fn parse(args: &[OsString]) -> Result<Cli, clap::Error> {
-    parse_with(variables::as_people_set_them(Cli::command()), args)
+    parse_with(variables::with_lenient_env(Cli::command()), args)
 }
 
 fn parse_with(mut command: clap::Command, args: &[OsString]) -> Result<Cli, clap::Error> {
     let mut warnings = Vec::new();
-    if let Some(path) = config_file::path_in(&command, args) {
-        (command, warnings) = config_file::with_defaults_of(command, &path, args)?;
+    if let Some(path) = config_file::find_config_path(&command, args) {
+        (command, warnings) = config_file::with_file_defaults(command, &path, args)?;
     }
     let matches = lone_node::with_defaults(command, args).try_get_matches_from(args)?;
     Ok(Cli { warnings, ..Cli::from_arg_matches(&matches)? })
 }
 
 /// The future of the command.
-fn obey<'a>(
+fn run_async<'a>(
     cli: &'a Cli,
     shutdown: BoxFuture<'static, ()>,
 ) -> LocalBoxFuture<'a, Result<(), Failure>> {
@@ -286,7 +291,7 @@ fn obey<'a>(
                 .await
                 .map_err(|error| balancer_failure(&error))
         }),
-        // `run_alone` has run these.
+        // `run_sync` has run these.
         Command::Log(_)
         | Command::Certs(_)
         | Command::Key(_)
@@ -296,13 +301,12 @@ fn obey<'a>(
 }
 
 /// Resolves when a node or balancer should stop. Other commands keep the default signal handlers.
-fn shutdown(cli: &Cli) -> Result<BoxFuture<'static, ()>, Failure> {
+fn shutdown_signal(cli: &Cli) -> Result<BoxFuture<'static, ()>, Failure> {
     if !matches!(cli.command, Command::Node(_) | Command::Balancer(_)) {
         return Ok(Box::pin(std::future::pending()));
     }
-    let requested = shutdown::requested(cli.common.exit_with_stdin).map_err(|error| Failure {
-        exit_code: FAILED,
-        message: format!("cannot listen for signals: {error}"),
+    let requested = shutdown::listen_for_signals(cli.common.exit_with_stdin).map_err(|error| {
+        Failure { exit_code: FAILED, message: format!("cannot listen for signals: {error}") }
     })?;
     Ok(Box::pin(requested))
 }
@@ -337,24 +341,24 @@ fn print_or_fail(result: Result<String, CertsError>, cli: &Cli) -> ExitCode {
         }
         Err(error) => {
             let is_usage = matches!(error, CertsError::Name(_));
-            failed(if is_usage { BAD_USAGE } else { FAILED }, &error.to_string(), cli)
+            report_failure(if is_usage { BAD_USAGE } else { FAILED }, &error.to_string(), cli)
         }
     }
 }
 
 /// Reports the error in the chosen log format.
-fn failed(exit_code: u8, message: &str, cli: &Cli) -> ExitCode {
+fn report_failure(exit_code: u8, message: &str, cli: &Cli) -> ExitCode {
     match cli.common.log_format {
         LogFormat::Human => {
-            let _ = LogLines::start().write_all(format!("leaderboard: {message}\n").as_bytes());
+            let _ = LogWriter::start().write_all(format!("leaderboard: {message}\n").as_bytes());
         }
         LogFormat::Json => tracing::error!(exit_code, "{message}"),
     }
-    LogLines::flush();
+    LogWriter::flush();
     ExitCode::from(exit_code)
 }
 
-fn log_filter(text: &str) -> Result<String, String> {
+fn parse_log_filter(text: &str) -> Result<String, String> {
     match EnvFilter::builder().parse(text) {
         Ok(_) => Ok(text.to_owned()),
         Err(error) => Err(error.to_string()),
@@ -368,7 +372,7 @@ fn start_logging(Cli { command, common, warnings }: &Cli) {
         && std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty());
     let lines = tracing_subscriber::fmt()
         .with_env_filter(EnvFilter::new(filter))
-        .with_writer(LogLines::start)
+        .with_writer(LogWriter::start)
         .with_ansi(colour);
     // A program that embeds this may have a subscriber already, which then stays.
     let _ = match common.log_format {

@@ -2,7 +2,7 @@
 
 /// One static file.
 #[derive(Debug)]
-pub(crate) struct File {
+pub(crate) struct StaticFile {
     pub(crate) path: &'static str,
     pub(crate) media_type: &'static str,
     pub(crate) content: &'static [u8],
@@ -16,7 +16,7 @@ pub(crate) const MARKDOWN: &str = "text/markdown; charset=utf-8";
 
 macro_rules! files {
     ($($path:literal $media_type:ident $file:literal)*) => {
-        &[$(File {
+        &[$(StaticFile {
             path: $path,
             media_type: $media_type,
             content: include_bytes!(concat!("../", $file)),
@@ -25,7 +25,7 @@ macro_rules! files {
 }
 
 /// A test compares this list with the directories.
-pub(crate) static FILES: &[File] = files! {
+pub(crate) static FILES: &[StaticFile] = files! {
     "/" HTML "page/index.html"
     "/app.css" CSS "page/app.css"
     "/app.js" SCRIPT "page/app.js"
@@ -68,7 +68,7 @@ mod tests {
 
     /// A proxy may have the service below any path.
     #[test]
-    fn pages_name_other_files_relative_to_themselves() {
+    fn static_pages_use_relative_urls() {
         for file in FILES.iter().filter(|file| [HTML, SCRIPT, CSS].contains(&file.media_type)) {
             let text = str::from_utf8(file.content).unwrap();
             for absolute in [
@@ -86,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn every_file_is_served() {
+    fn every_static_file_is_embedded() {
         assert_eq!(
             Vec::from_iter(FILES.iter().map(|file| file.path)),
             leaderboard_app_http::routes::FILES
@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn every_code_has_its_own_section_in_the_document() {
+    fn every_problem_code_is_documented() {
         let document = include_str!("../docs/errors.md");
         let mut words = Vec::new();
         for code in Code::all() {

@@ -40,8 +40,8 @@ pub fn requests(input: &[u8]) {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build();
     let runtime = runtime.expect("a thread's own runtime needs nothing");
     runtime.block_on(async {
-        serve(input, rest::fuzz::answer).await;
-        serve(input, leaderboard_app_balancer::fuzz::answer).await;
+        serve(input, rest::fuzz::handle).await;
+        serve(input, leaderboard_app_balancer::fuzz::handle_request).await;
     });
 }
 
@@ -50,15 +50,15 @@ async fn serve<F>(input: &[u8], answer: impl Fn(Request<Incoming>) -> F)
 where
     F: Future<Output = Response>,
 {
-    let wire = Wire(io::Cursor::new(input.to_vec()));
+    let wire = MockConnection(io::Cursor::new(input.to_vec()));
     let exchange = Exchange::default();
     let connection = ClientStream::new(wire, HEAD_BYTES_MAX, exchange.clone());
     let service = service_fn(|request| async {
-        let response = match exchange.refusal(&request) {
-            Some(refusal) => rest::fuzz::refuse(refusal),
+        let response = match exchange.framing_error(&request) {
+            Some(refusal) => rest::fuzz::reject_framing(refusal),
             None => answer(request).await,
         };
-        Ok::<_, Infallible>(judged(response).await)
+        Ok::<_, Infallible>(check_response(response).await)
     });
     // The end of the bytes does not mean that the client has left.
     let mut server = http1::Builder::new();
@@ -71,7 +71,7 @@ where
 const DOCUMENT: &str = include_str!("../docs/errors.md");
 
 /// Checks that no request causes a server error, and that every refusal has the documented form.
-async fn judged(response: Response) -> Response {
+async fn check_response(response: Response) -> Response {
     let (head, body) = response.into_parts();
     let body = body.collect().await.expect("bytes in memory").to_bytes();
     assert!(head.status.as_u16() < 500, "{}: {body:?}", head.status);
@@ -96,9 +96,9 @@ async fn judged(response: Response) -> Response {
 }
 
 /// The bytes from a client. Answers to it are discarded.
-struct Wire(io::Cursor<Vec<u8>>);
+struct MockConnection(io::Cursor<Vec<u8>>);
 
-impl AsyncRead for Wire {
+impl AsyncRead for MockConnection {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -108,7 +108,7 @@ impl AsyncRead for Wire {
     }
 }
 
-impl AsyncWrite for Wire {
+impl AsyncWrite for MockConnection {
     fn poll_write(
         self: Pin<&mut Self>,
         _: &mut Context<'_>,
@@ -188,7 +188,7 @@ mod tests {
         "5\r\nhello\r\n0\r\n\r\n",
     ];
 
-    fn request() -> impl Strategy<Value = Vec<u8>> {
+    fn arb_request() -> impl Strategy<Value = Vec<u8>> {
         let method = select(&["GET", "POST", "HEAD", "BREW", "CONNECT"][..]);
         let headers = prop::collection::vec(select(HEADERS), 0..5);
         let (path, query, body) = (select(PATHS), select(QUERIES), select(BODIES));
@@ -211,8 +211,8 @@ mod tests {
         #![proptest_config(ProptestConfig::with_cases(2_000))]
 
         #[test]
-        fn no_request_is_answered_with_a_mistake_of_ours(
-            input in prop::collection::vec(request(), 1..4),
+        fn fuzzed_requests_cause_no_server_error(
+            input in prop::collection::vec(arb_request(), 1..4),
             damage in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 0..3),
         ) {
             let mut input = input.concat();
@@ -226,7 +226,7 @@ mod tests {
 
     /// An incomplete request has no effect, so it may be sent again.
     #[test]
-    fn a_body_that_breaks_off_may_be_sent_again() {
+    fn truncated_body_is_safe_to_retry() {
         let head = "POST /add_vote HTTP/1.1\r\nHost: a\r\nContent-Type: application/json\r\n";
         requests(format!("{head}Content-Length: 9\r\n\r\n{{").as_bytes());
         // From the node, and from the balancer.
@@ -234,8 +234,9 @@ mod tests {
     }
 
     #[test]
-    fn a_vote_comes_through() {
-        let seen = || (rest::fuzz::votes_read(), leaderboard_app_balancer::fuzz::admitted());
+    fn valid_vote_passes_node_and_balancer_parsers() {
+        let seen =
+            || (rest::fuzz::parsed_vote_count(), leaderboard_app_balancer::fuzz::admitted_count());
         let before = seen();
         let body = r#"{"player":"alice","score":10}"#;
         let head = "POST /add_vote HTTP/1.1\r\nHost: a\r\nContent-Type: application/json\r\n";

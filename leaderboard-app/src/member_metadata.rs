@@ -8,7 +8,7 @@ use raft_grpc::NodeConfig;
 /// The key of the HTTP address for clients.
 const HTTP: &str = "http=";
 
-/// The key of the newest version of commands that the node knows: see [`commands`].
+/// The key of the newest version of commands that the node knows: see [`command_version`].
 const COMMANDS: &str = "commands=";
 
 /// The key of the node's limit on memory, in bytes.
@@ -18,23 +18,23 @@ const MEMORY: &str = "memory=";
 const BYTES_MAX: usize = 256;
 
 /// The note of a node with this HTTP address.
-pub(crate) fn of_http(address: &str) -> String {
+pub(crate) fn from_http_address(address: &str) -> String {
     format!("{HTTP}{address}")
 }
 
 /// The HTTP address in a note, if there is one.
-pub(crate) fn http(note: &str) -> Option<&str> {
+pub(crate) fn http_address(note: &str) -> Option<&str> {
     let address = note.split(' ').find_map(|word| word.strip_prefix(HTTP));
     address.filter(|address| !address.is_empty())
 }
 
 /// Adds to the note of this node that it knows version 4 of commands.
-pub(crate) fn with_commands(note: &str) -> String {
+pub(crate) fn with_command_version(note: &str) -> String {
     format!("{note} {COMMANDS}4").trim_start().to_owned()
 }
 
 /// The newest version of commands that the node with this note knows.
-pub(crate) fn commands(note: &str) -> u32 {
+pub(crate) fn command_version(note: &str) -> u32 {
     let version = note.split(' ').find_map(|word| word.strip_prefix(COMMANDS));
     version.and_then(|version| version.parse().ok()).unwrap_or(1)
 }
@@ -52,7 +52,7 @@ pub(crate) fn memory_max(note: &str) -> Option<u64> {
 
 /// The address where others reach the HTTP port of a node. If the node listens at a wildcard
 /// address, the host is that of its Raft address, if that is known.
-pub(crate) fn http_for_others(raft: &NodeConfig, http: SocketAddr) -> Option<String> {
+pub(crate) fn advertised_http_address(raft: &NodeConfig, http: SocketAddr) -> Option<String> {
     if !http.ip().is_unspecified() {
         return Some(http.to_string());
     }
@@ -72,7 +72,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn others_are_told_an_address_that_they_can_use() {
+    fn wildcard_http_address_is_advertised_with_raft_host() {
         let told = |http: &str, listen: &str, peer: Option<&str>, advertise: Option<&str>| {
             let id = NodeId::new(1).expect("not zero");
             let peers: BTreeMap<_, _> =
@@ -80,7 +80,7 @@ mod tests {
             let listen = listen.parse().expect("an address");
             let mut raft = NodeConfig::new("c", id, "unused", listen, peers);
             raft.advertise = advertise.map(str::to_owned);
-            http_for_others(&raft, http.parse().expect("an address"))
+            advertised_http_address(&raft, http.parse().expect("an address"))
         };
         for (http, listen, peer, advertise, place) in [
             (
@@ -100,14 +100,18 @@ mod tests {
     }
 
     #[test]
-    fn a_note_tells_the_http_address_and_what_later_versions_add() {
-        assert_eq!(http(&of_http("a:1")), Some("a:1"));
-        assert_eq!(http("zone=b http=a:1 x"), Some("a:1"));
+    fn member_metadata_round_trips_and_ignores_unknown_keys() {
+        assert_eq!(http_address(&from_http_address("a:1")), Some("a:1"));
+        assert_eq!(http_address("zone=b http=a:1 x"), Some("a:1"));
         for note in ["", "http", "http=", "xhttp=a:1"] {
-            assert_eq!(http(note), None, "{note}");
-            assert_eq!((commands(note), commands(&with_commands(note))), (1, 4), "{note}");
+            assert_eq!(http_address(note), None, "{note}");
+            assert_eq!(
+                (command_version(note), command_version(&with_command_version(note))),
+                (1, 4),
+                "{note}"
+            );
         }
-        assert_eq!(http(&with_commands(&of_http("a:1"))), Some("a:1"));
-        assert_eq!(commands("commands=10"), 10);
+        assert_eq!(http_address(&with_command_version(&from_http_address("a:1"))), Some("a:1"));
+        assert_eq!(command_version("commands=10"), 10);
     }
 }

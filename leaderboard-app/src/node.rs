@@ -20,8 +20,8 @@ use crate::feeds::streams::Streams;
 use crate::rest::Rest;
 use crate::rest::support::api::Api;
 use crate::rest::support::memory;
-use crate::rest::support::memory::Memory;
-use crate::tasks::disk_space::DiskRoom;
+use crate::rest::support::memory::MemoryBudget;
+use crate::tasks::disk_space::DiskMonitor;
 use crate::tasks::{divergence, season_clock, summary};
 use crate::{member_metadata, rest};
 
@@ -132,11 +132,11 @@ pub struct Node {
 }
 
 /// Starts what a node does beside answering requests, until it stops.
-fn begin_duties(api: &Arc<Api>, data_dir: PathBuf, addresses: joining::Addresses) {
+fn spawn_background_tasks(api: &Arc<Api>, data_dir: PathBuf, addresses: joining::Addresses) {
     tokio::spawn(joining::run(api.raft.watch_status(), addresses));
     let stopping = || api.stopping.subscribe();
     tokio::spawn(api.disk.clone().watch(data_dir, stopping()));
-    tokio::spawn(memory::watch(Arc::clone(api)));
+    tokio::spawn(memory::monitor(Arc::clone(api)));
     let (erasing, until) = (Arc::clone(api), stopping());
     tokio::spawn(async move { erasing.erasure.run(until).await });
     let (summing, until) = (Arc::clone(api), stopping());
@@ -180,7 +180,7 @@ impl Node {
             head_bytes_max: HEAD_BYTES_MAX,
             drain_timeout: settings.drain_timeout,
         };
-        recorder::collect();
+        recorder::init_recorder();
         // The HTTP port first: if it is taken, the log is not opened at all.
         let listen_error = |source| NodeError::Listen { address: http.to_string(), source };
         let listener = Listener::bind(http).await.map_err(listen_error)?;
@@ -188,18 +188,18 @@ impl Node {
         let guard = Arc::new(Guard::open(&settings.protection, address)?);
         let node = raft.id;
         let given = settings.advertise_http.or_else(|| http_peers.remove(&node));
-        let own = given.or_else(|| member_metadata::http_for_others(&raft, address));
+        let own = given.or_else(|| member_metadata::advertised_http_address(&raft, address));
         // The other nodes need the scheme to connect to this address.
         let own = own.map(|own| match guard.scheme() {
             "https" if !own.contains("://") => format!("https://{own}"),
             _ => own,
         });
         if raft.note.is_empty() {
-            raft.note = own.as_deref().map(member_metadata::of_http).unwrap_or_default();
+            raft.note = own.as_deref().map(member_metadata::from_http_address).unwrap_or_default();
         }
-        raft.note = member_metadata::with_commands(&raft.note);
-        let memory = Memory::fit(settings.protection.memory_max, &mut raft);
-        let joining = joining::Addresses::of(&raft, own.clone());
+        raft.note = member_metadata::with_command_version(&raft.note);
+        let memory = MemoryBudget::configure(settings.protection.memory_max, &mut raft);
+        let joining = joining::Addresses::from_config(&raft, own.clone());
         http_peers.extend(own.map(|own| (node, own)));
         let (request_timeout, data_dir) = (raft.request_timeout, raft.data_dir.clone());
         let service = Arc::new(Service::starting(node, Arc::clone(&guard)));
@@ -224,15 +224,15 @@ impl Node {
             backups: Arc::new(Semaphore::new(rest::BACKUPS_MAX)),
             exports: Arc::new(Semaphore::new(rest::EXPORTS_MAX)),
             streams,
-            disk: DiskRoom::default(),
+            disk: DiskMonitor::default(),
             memory,
             commands: 1.into(),
             cluster_id: OnceLock::new(),
             erasure: Erasure::new(raft.clone(), data_dir.clone()),
-            summaries: summary::Summaries::new(raft.clone()),
+            summaries: summary::SummaryCache::new(raft.clone()),
         });
-        begin_duties(&api, data_dir, joining);
-        service.open(Rest::new(Arc::clone(&api), guard), head_timeout, draining);
+        spawn_background_tasks(&api, data_dir, joining);
+        service.start_routing(Rest::new(Arc::clone(&api), guard), head_timeout, draining);
         let serving = tokio::spawn(serving);
         tracing::info!(node = node.get(), %address, "the node answers HTTP");
         Ok(Self { address, raft, api, serving, stop_serving, life })
@@ -275,7 +275,7 @@ impl Node {
             let _ = serving.await;
             return Ok(ended?);
         }
-        hand_over(&raft).await;
+        transfer_leadership(&raft).await;
         tracing::info!("stopping: waiting for requests in progress");
         // The server stops first, because its requests in progress need the Raft node.
         let _ = stop_serving.send(());
@@ -298,7 +298,7 @@ impl Node {
 
 /// Transfers leadership before this node stops. It still answers, and forwards new requests to the
 /// next leader, so that clients notice nothing.
-async fn hand_over(raft: &RaftHandle<Leaderboard>) {
+async fn transfer_leadership(raft: &RaftHandle<Leaderboard>) {
     let status = raft.status().raft;
     if status.role != RoleKind::Leader || status.membership.voters().len() < 2 {
         return;

@@ -15,7 +15,7 @@ use leaderboard_app_http::connection::framing::FramingError;
 use leaderboard_app_http::headers::{
     IDEMPOTENCY_REPLAYED, RAFT_CLUSTER, RAFT_LEADER, RAFT_NODE, REQUEST_ID,
 };
-use leaderboard_app_http::protection::{Guard, Scope, preflight_answer};
+use leaderboard_app_http::protection::{Guard, Scope, preflight_response};
 use leaderboard_app_http::{request_id, routes};
 use tokio::time::Instant;
 use tracing::{Instrument as _, debug, debug_span};
@@ -35,7 +35,7 @@ pub(crate) use boards::EXPORTS_MAX;
 use boards::{rankings, stream, votes};
 use support::api::Api;
 use support::problem::Problem;
-use support::router::{Meters, Routes};
+use support::router::{RequestMetrics, Routes};
 use support::{cluster_check, page};
 
 /// The formats that a `PATCH` may have (RFC 5789 §3.1).
@@ -45,42 +45,42 @@ const ACCEPT_PATCH: HeaderName = HeaderName::from_static("accept-patch");
 pub(crate) struct Rest {
     api: Arc<Api>,
     routes: Routes,
-    meters: Meters,
+    meters: RequestMetrics,
     guard: Arc<Guard>,
 }
 
 /// Maps each route to its handler.
 fn routes() -> Routes {
     let routes = Routes::new()
-        .on(&routes::ADD_VOTE, votes::add_vote)
-        .on(&routes::TOP_N_SCORES, rankings::top_n_scores)
-        .on(&routes::PLAYER_RANKINGS, rankings::player_rankings)
-        .on(&routes::FOLLOW_BOARD, stream::stream)
-        .on(&routes::CLUSTER, cluster::cluster)
-        .on(&routes::CLUSTER_EVENTS, events::events)
-        .on(&routes::ADD_MEMBER, operations::add_member)
-        .on(&routes::PROMOTE_MEMBER, operations::promote)
-        .on(&routes::REMOVE_MEMBER, operations::remove_member)
-        .on(&routes::TRANSFER_LEADERSHIP, operations::transfer)
-        .on(&routes::RESET_TIME, reset_time::reset)
-        .on(&routes::CUT_SNAPSHOT, operations::snapshot)
-        .on(&routes::TAKE_BACKUP, backup::backup)
-        .on(&routes::METRICS, metrics::metrics)
-        .on(&routes::LIVEZ, cluster::livez)
-        .on(&routes::READYZ, cluster::readyz);
+        .route(&routes::ADD_VOTE, votes::add_vote)
+        .route(&routes::TOP_N_SCORES, rankings::top_n_scores)
+        .route(&routes::PLAYER_RANKINGS, rankings::player_rankings)
+        .route(&routes::FOLLOW_BOARD, stream::stream)
+        .route(&routes::CLUSTER, cluster::get_cluster)
+        .route(&routes::CLUSTER_EVENTS, events::stream_events)
+        .route(&routes::ADD_MEMBER, operations::add_member)
+        .route(&routes::PROMOTE_MEMBER, operations::promote)
+        .route(&routes::REMOVE_MEMBER, operations::remove_member)
+        .route(&routes::TRANSFER_LEADERSHIP, operations::transfer)
+        .route(&routes::RESET_TIME, reset_time::reset)
+        .route(&routes::CUT_SNAPSHOT, operations::take_snapshot)
+        .route(&routes::TAKE_BACKUP, backup::backup)
+        .route(&routes::METRICS, metrics::metrics)
+        .route(&routes::LIVEZ, cluster::livez)
+        .route(&routes::READYZ, cluster::readyz);
     openapi::routes(boards::routes(page::routes(routes)))
 }
 
 impl Rest {
     pub(crate) fn new(api: Arc<Api>, guard: Arc<Guard>) -> Self {
         // Registers both metrics, so that they are exported before the first event.
-        replays().increment(0);
-        events::listeners().increment(0.0);
-        Self { api, routes: routes(), meters: Meters::new(), guard }
+        replay_counter().increment(0);
+        events::subscriber_gauge().increment(0.0);
+        Self { api, routes: routes(), meters: RequestMetrics::new(), guard }
     }
 
     /// Returns a refusal if this client may not open a trunk.
-    pub(crate) fn refuse_trunk<B>(
+    pub(crate) fn check_mux_upgrade<B>(
         &self,
         request: &http::Request<B>,
         peer: IpAddr,
@@ -91,20 +91,20 @@ impl Rest {
     }
 
     /// Refuses a request that can be parsed in more than one way.
-    pub(crate) fn refuse(&self, refusal: FramingError) -> Response {
-        Problem::of_framing(refusal).render(self.api.raft.leader())
+    pub(crate) fn reject_framing(&self, refusal: FramingError) -> Response {
+        Problem::from_framing_error(refusal).render(self.api.raft.leader())
     }
 
     /// Answers one request from `peer`.
-    pub(crate) async fn answer(&self, mut request: Request, peer: IpAddr) -> Response {
+    pub(crate) async fn handle(&self, mut request: Request, peer: IpAddr) -> Response {
         let begin = Instant::now();
-        let id = request_id::settle(request.headers_mut());
+        let id = request_id::get_or_assign(request.headers_mut());
         let (method, path) = (request.method(), request.uri().path());
         let (route, is_patch) = (routes::find(path), method == Method::PATCH);
         // The span covers everything that is logged for this request, also by raft-grpc.
         let name = id.to_str().unwrap_or_default();
         let span = debug_span!("request", %method, route = route.pattern, path, id = name);
-        let visit = self.guard.visit(&request);
+        let visit = self.guard.cors_context(&request);
         let (key, scope) = (request.headers().get(AUTHORIZATION).cloned(), route.scope(method));
         // Before the API key, which another cluster would not know.
         let admitted = cluster_check::check(&self.api, &request, route).and_then(|()| {
@@ -115,14 +115,16 @@ impl Rest {
         });
         let admitted = admitted.and_then(|()| self.check_origin(&request, scope));
         let response = match admitted {
-            _ if visit.only_asks() => Ok(preflight_answer()),
-            Ok(()) => self.routes.answer(&self.api, route, request).instrument(span.clone()).await,
+            _ if visit.is_preflight() => Ok(preflight_response()),
+            Ok(()) => {
+                self.routes.dispatch(&self.api, route, request).instrument(span.clone()).await
+            }
             Err(problem) => Err(problem),
         };
         let leader = self.api.raft.leader();
         let mut response = response.unwrap_or_else(|problem| problem.render(leader));
-        if self.guard.has_keys() && events::are_in(&response) {
-            response = events::until(response, self.guard.taken_back(key, scope));
+        if self.guard.has_keys() && events::is_event_stream(&response) {
+            response = events::end_stream_on(response, self.guard.wait_revoked(key, scope));
         }
         let status = response.status();
         let headers = response.headers_mut();
@@ -136,7 +138,7 @@ impl Rest {
             headers.insert(RAFT_CLUSTER, id.clone());
         }
         if status == StatusCode::METHOD_NOT_ALLOWED {
-            headers.insert(ALLOW, self.routes.allowed(route));
+            headers.insert(ALLOW, self.routes.allow_header(route));
         }
         if is_patch && status == StatusCode::UNSUPPORTED_MEDIA_TYPE {
             headers.insert(ACCEPT_PATCH, HeaderValue::from_static("application/json"));
@@ -144,12 +146,12 @@ impl Rest {
         headers.insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
         headers.entry(CACHE_CONTROL).or_insert(HeaderValue::from_static("no-store"));
         headers.insert(REQUEST_ID, id);
-        visit.mark(headers);
+        visit.set_headers(headers);
         if headers.contains_key(IDEMPOTENCY_REPLAYED) {
-            replays().increment(1);
+            replay_counter().increment(1);
         }
         debug!(parent: &span, status = response.status().as_u16(), "answered");
-        self.meters.answered(route, response.status(), begin.elapsed());
+        self.meters.record(route, response.status(), begin.elapsed());
         response
     }
 
@@ -165,6 +167,6 @@ impl Rest {
 /// The scope that a key needs to open a trunk. Each request on the trunk needs its own key too.
 const TRUNK_SCOPE: Option<Scope> = Some(Scope::Read);
 
-fn replays() -> Counter {
+fn replay_counter() -> Counter {
     ::metrics::counter!("idempotent_replays_total")
 }

@@ -83,7 +83,7 @@ impl Driver {
             }
             self.node.poll(&mut output);
             while !output.is_empty() {
-                self.carry_out(&mut output);
+                self.handle_output(&mut output);
                 self.node.poll(&mut output);
             }
         }
@@ -98,7 +98,7 @@ impl Driver {
         }
     }
 
-    fn carry_out(&mut self, output: &mut Output) {
+    fn handle_output(&mut self, output: &mut Output) {
         // Messages need not wait for the disk: the node holds back what does.
         for message in output.messages.drain(..) {
             let channels = self.channels.lock().expect("nobody panics with it");
@@ -136,7 +136,7 @@ struct Member {
 }
 
 /// Starts a node from its disk. `seed` must differ in each life of a node.
-fn start(id: NodeId, seed: u64, disk: Disk, channels: &Channels) -> Member {
+fn spawn_member(id: NodeId, seed: u64, disk: Disk, channels: &Channels) -> Member {
     let (jobs, queue) = channel();
     channels.lock().expect("nobody panics with it").insert(id, jobs.clone());
     let restored = disk.0.lock().expect("nobody panics with it").clone();
@@ -160,7 +160,7 @@ fn start(id: NodeId, seed: u64, disk: Disk, channels: &Channels) -> Member {
 type Channels = Arc<Mutex<BTreeMap<NodeId, Sender<Job>>>>;
 
 /// Proposes a word at one node after the other, until one leads and has applied it.
-fn say(members: &[Option<Member>], word: &'static str) -> usize {
+fn propose_until_applied(members: &[Option<Member>], word: &'static str) -> usize {
     loop {
         for (place, member) in members.iter().enumerate() {
             let Some(member) = member else { continue };
@@ -181,19 +181,19 @@ fn main() {
     let channels = Channels::default();
     let new = |id: NodeId| {
         let disk = Disk(Arc::new(Mutex::new(Restored::empty(members.clone()))));
-        Some(start(id, id.get(), disk, &channels))
+        Some(spawn_member(id, id.get(), disk, &channels))
     };
     let mut nodes = ids.map(new);
-    let leader = say(&nodes, "before");
+    let leader = propose_until_applied(&nodes, "before");
 
     let dead = nodes[leader].take().expect("it answered");
     let _ = dead.jobs.send(Job::Crash);
     dead.thread.join().expect("it ends without a panic");
     println!("node {} is dead", leader + 1);
-    say(&nodes, "meanwhile");
+    propose_until_applied(&nodes, "meanwhile");
 
-    nodes[leader] = Some(start(ids[leader], 100 + ids[leader].get(), dead.disk, &channels));
-    say(&nodes, "after");
+    nodes[leader] = Some(spawn_member(ids[leader], 100 + ids[leader].get(), dead.disk, &channels));
+    propose_until_applied(&nodes, "after");
     for (id, node) in ids.iter().zip(&nodes) {
         let words = &node.as_ref().expect("all run").words;
         while words.lock().expect("nobody panics with it").len() < 3 {
@@ -204,6 +204,6 @@ fn main() {
 }
 
 #[test]
-fn it_ends() {
+fn driver_example_runs_to_completion() {
     main();
 }

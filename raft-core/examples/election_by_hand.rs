@@ -38,7 +38,7 @@ impl Replica {
     }
 
     /// Does what the node wants done, until all that is left is to send these messages.
-    fn work(&mut self, now: Instant, output: &mut Output) -> Vec<Envelope> {
+    fn drain_output(&mut self, now: Instant, output: &mut Output) -> Vec<Envelope> {
         let mut mail = Vec::new();
         loop {
             self.node.poll(output);
@@ -46,7 +46,7 @@ impl Replica {
                 return mail;
             }
             mail.append(&mut output.messages); // Messages need not wait for the disk.
-            output.events.drain(..).for_each(|event| tell(&self.node, &event));
+            output.events.drain(..).for_each(|event| print_event(&self.node, &event));
             self.reads.extend(output.reads.drain(..).filter_map(|read| read.index.ok()));
             self.fates.extend(output.proposals.drain(..).map(|proposal| proposal.fate));
             self.fates.extend(output.changes.drain(..).map(|change| change.fate));
@@ -54,7 +54,9 @@ impl Replica {
             (output.compacted, output.snapshot_due) = (None, false);
             let mut done = Vec::new();
             done.extend(output.write.take().map(|write| Input::Written(write.into_receipt())));
-            done.extend(output.incoming.drain(..).filter_map(|it| store(&mut self.snapshot, it)));
+            done.extend(
+                output.incoming.drain(..).filter_map(|it| store_chunk(&mut self.snapshot, it)),
+            );
             if let Some(snapshot) = output.restore.take() {
                 self.words = String::from_utf8_lossy(&self.snapshot).into_owned();
                 done.push(Input::Applied(snapshot.index()));
@@ -76,7 +78,7 @@ impl Replica {
 }
 
 /// A snapshot comes in pieces; the disk says how much of it is there.
-fn store(disk: &mut Vec<u8>, incoming: Incoming) -> Option<Input> {
+fn store_chunk(disk: &mut Vec<u8>, incoming: Incoming) -> Option<Input> {
     let (snapshot, more) = match incoming {
         Incoming::Begin(snapshot) => (snapshot.id(), Bytes::new()),
         Incoming::Chunk { snapshot, bytes, .. } => (snapshot, bytes),
@@ -86,7 +88,7 @@ fn store(disk: &mut Vec<u8>, incoming: Incoming) -> Option<Input> {
     Some(Input::SnapshotHeld { snapshot, bytes: disk.len() as u64 }) // When complete: check it.
 }
 
-fn tell(node: &Node, event: &Event) {
+fn print_event(node: &Node, event: &Event) {
     let id = node.status().id;
     match event {
         Event::Role { role: RoleKind::Follower, leader: Some(leader), term } => {
@@ -103,21 +105,22 @@ fn tell(node: &Node, event: &Event) {
 }
 
 /// The nodes, the network between them, and the time.
-struct World {
+struct Cluster {
     now: Instant,
     replicas: Vec<Replica>,
 }
 
-impl World {
-    fn living(&mut self) -> impl Iterator<Item = &mut Replica> {
+impl Cluster {
+    fn live_replicas(&mut self) -> impl Iterator<Item = &mut Replica> {
         self.replicas.iter_mut().filter(|replica| replica.alive)
     }
 
     /// Carries messages until nobody has anything more to say. No time passes.
-    fn carry(&mut self) {
+    fn deliver_all(&mut self) {
         let (now, mut output) = (self.now, Output::default());
         loop {
-            let mail: Vec<_> = self.living().flat_map(|it| it.work(now, &mut output)).collect();
+            let mail: Vec<_> =
+                self.live_replicas().flat_map(|it| it.drain_output(now, &mut output)).collect();
             if mail.is_empty() {
                 return;
             }
@@ -134,11 +137,12 @@ impl World {
     /// Lets time pass until somebody leads.
     fn wait_for_leader(&mut self) -> usize {
         loop {
-            let now = self.living().map(|it| it.node.deadline()).min().expect("some are alive");
+            let now =
+                self.live_replicas().map(|it| it.node.deadline()).min().expect("some are alive");
             println!("  … {} ms", now.as_nanos() / 1_000_000);
             self.now = now;
-            self.living().for_each(|it| it.node.step(now, Input::Timer));
-            self.carry();
+            self.live_replicas().for_each(|it| it.node.step(now, Input::Timer));
+            self.deliver_all();
             let leads = |it: &Replica| it.alive && it.node.role().0 == RoleKind::Leader;
             if let Some(leader) = self.replicas.iter().position(leads) {
                 return leader;
@@ -149,34 +153,34 @@ impl World {
     fn propose(&mut self, at: usize, words: &[&'static str]) {
         let commands = words.iter().map(|word| Bytes::from(*word)).collect();
         let taken = self.replicas[at].node.propose(self.now, Timestamp(0), commands);
-        self.carry();
+        self.deliver_all();
         assert!(taken.is_ok() && self.replicas[at].fates.pop() == Some(Fate::Committed));
     }
 
-    fn change(&mut self, at: usize, target: &Membership) {
+    fn change_membership(&mut self, at: usize, target: &Membership) {
         let node = &mut self.replicas[at].node;
         let taken = node.change_membership(self.now, Timestamp(0), target, None);
-        self.carry();
+        self.deliver_all();
         assert!(taken.is_ok() && self.replicas[at].fates.pop() == Some(Fate::Committed));
     }
 
     /// Sees every word whose proposal was answered before the read began.
     fn read(&mut self, at: usize) -> &str {
         let taken = self.replicas[at].node.read(self.now, Consistency::Linearizable);
-        self.carry();
+        self.deliver_all();
         let replica = &mut self.replicas[at];
         let index = replica.reads.pop().expect("a leader is there to ask");
         assert!(taken.is_ok() && replica.node.status().applied >= index);
         &replica.words
     }
 
-    fn cut_snapshot(&mut self, at: usize) {
+    fn take_snapshot(&mut self, at: usize) {
         let Replica { node, words, snapshot, .. } = &mut self.replicas[at];
         *snapshot = words.clone().into_bytes();
         let base = node.snapshot_base(node.status().applied).expect("applied is in the log");
         let length = snapshot.len() as u64;
         node.step(self.now, Input::SnapshotCut(Snapshot { base, length, digest: 0 }));
-        self.carry();
+        self.deliver_all();
     }
 }
 
@@ -185,7 +189,7 @@ pub(crate) fn main() -> Outcome<()> {
     let (now, three) = (Instant::default(), Membership::new([1, 2, 3].map(id))?);
     let replica = |number, now| Replica::new(id(number), &three, now);
     let mut world =
-        World { now, replicas: vec![replica(1, now)?, replica(2, now)?, replica(3, now)?] };
+        Cluster { now, replicas: vec![replica(1, now)?, replica(2, now)?, replica(3, now)?] };
 
     println!("Nobody leads. The first to lose patience asks around, and then for votes (§5.2).");
     let first = world.wait_for_leader();
@@ -203,19 +207,19 @@ pub(crate) fn main() -> Outcome<()> {
     world.propose(second, &["plums"]);
 
     println!("\nA snapshot takes the place of the log, but for a few trailing entries (§7).");
-    world.cut_snapshot(second);
+    world.take_snapshot(second);
     assert_eq!(world.replicas[second].node.entry(LogIndex(1)), None);
 
     println!("\nA fourth node comes, to learn first (thesis §4.2.1). What it lacks is in no log");
     println!("any more: it fetches the snapshot, ten bytes at a time.");
     world.replicas.push(replica(4, world.now)?);
-    world.change(second, &three.with_learner(id(4))?);
+    world.change_membership(second, &three.with_learner(id(4))?);
     assert_eq!(world.replicas[3].words, "apples pears plums ");
 
     println!("\nIt becomes a voter in the place of the dead one. Two voters change, so majorities");
     println!("of both sets decide (§6), until the leader takes the second step by itself.");
     let dead = world.replicas[first].node.status().id;
-    world.change(second, &three.with_voter(id(4)).without(dead)?);
+    world.change_membership(second, &three.with_voter(id(4)).without(dead)?);
     assert!(!world.replicas[second].node.status().membership.is_joint());
 
     println!("\nA read at the newcomer sees all that was ever acknowledged.");

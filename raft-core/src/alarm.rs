@@ -47,13 +47,13 @@ impl Alarm {
 
 /// Normalizes deadlines: those up to `passed` have expired, the others are pending.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Forgetting {
+pub(crate) struct TimeNormalizer {
     pub(crate) passed: Instant,
 }
 
-impl Forgetting {
+impl TimeNormalizer {
     /// Maps a deadline to the origin if it has expired, else to the time of `alarm`.
-    pub(crate) fn due(self, moment: &mut Instant, alarm: Alarm) {
+    pub(crate) fn map_deadline(self, moment: &mut Instant, alarm: Alarm) {
         if *moment <= self.passed {
             *moment = Alarm::ORIGIN;
         } else if *moment < Instant::FAR_FUTURE {
@@ -62,9 +62,9 @@ impl Forgetting {
     }
 
     /// Maps the start of a timer that expires after `timeout`, so that its deadline is normalized.
-    pub(crate) fn since(self, moment: &mut Instant, timeout: Duration, alarm: Alarm) {
+    pub(crate) fn map_timer_start(self, moment: &mut Instant, timeout: Duration, alarm: Alarm) {
         let mut due = moment.after(timeout);
-        self.due(&mut due, alarm);
+        self.map_deadline(&mut due, alarm);
         let timeout = u64::try_from(timeout.as_nanos()).unwrap_or(u64::MAX);
         *moment = Instant::from_nanos(due.as_nanos().saturating_sub(timeout));
     }
@@ -75,7 +75,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_moment_has_passed_or_rings_or_never_comes() {
+    fn deadline_normalizes_to_expired_pending_or_never() {
         let rest = Alarm::Rest.rings_at();
         let at = |nanos: u64| Instant::from_nanos(Alarm::ORIGIN.as_nanos() + nanos);
         let cases = [
@@ -89,13 +89,13 @@ mod tests {
         ];
         for (passed, moment, expected) in cases {
             let mut due = moment;
-            Forgetting { passed }.due(&mut due, Alarm::Rest);
+            TimeNormalizer { passed }.map_deadline(&mut due, Alarm::Rest);
             assert_eq!(due, expected, "{moment:?} when {passed:?} has passed");
             // The same for one that comes so much later.
             let timeout = Duration::from_nanos(3);
             let Some(since) = moment.as_nanos().checked_sub(3) else { continue };
             let mut since = Instant::from_nanos(since);
-            Forgetting { passed }.since(&mut since, timeout, Alarm::Rest);
+            TimeNormalizer { passed }.map_timer_start(&mut since, timeout, Alarm::Rest);
             assert_eq!(since.after(timeout), expected, "since, {moment:?}, {passed:?}");
         }
     }

@@ -21,13 +21,13 @@ const KEPT: Duration = Duration::from_secs(10);
 #[doc(alias("clock skew", "clock offset"))]
 #[derive(Clone, Debug, Default)]
 pub struct Clocks {
-    peers: BTreeMap<NodeId, Sight>,
+    peers: BTreeMap<NodeId, ClockOffset>,
 }
 
 /// The distance of a peer's wall clock from this node's monotonic one, in milliseconds. It stays
 /// right when the wall clock here jumps.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Sight {
+struct ClockOffset {
     /// The greatest distance in the window that began at `since`, and in the one before it.
     greatest: i64,
     before: Option<i64>,
@@ -48,9 +48,9 @@ impl Clocks {
         if time.0 == 0 {
             return;
         }
-        let distance = difference(time.0, millis(now));
-        let sight = self.peers.entry(peer).or_insert_with(|| Sight::new(distance, now));
-        sight.see(distance, now);
+        let distance = saturating_diff(time.0, millis(now));
+        let sight = self.peers.entry(peer).or_insert_with(|| ClockOffset::new(distance, now));
+        sight.add_sample(distance, now);
     }
 
     /// Resets the estimate for a peer, because it may have restarted with another clock: only its
@@ -82,26 +82,26 @@ impl Clocks {
     #[must_use]
     pub fn agreed(&self, now: Instant, own: Timestamp) -> Timestamp {
         let heard = self.peers.values().filter(|sight| sight.is_fresh(now));
-        let others = heard.map(|sight| millis(now).saturating_add_signed(sight.distance()));
-        Timestamp(agreed(own.0, others.collect()))
+        let others = heard.map(|sight| millis(now).saturating_add_signed(sight.estimate()));
+        Timestamp(own_or_median(own.0, others.collect()))
     }
 
     /// Clock offsets: how many milliseconds each peer's clock is ahead of this node's; negative if
     /// it is behind.
     #[doc(alias("offsets", "clock skew"))]
     pub fn ahead(&mut self, now: Instant, own: Timestamp) -> BTreeMap<NodeId, i64> {
-        let own = difference(own.0, millis(now));
+        let own = saturating_diff(own.0, millis(now));
         self.peers.retain(|_, sight| sight.is_fresh(now));
-        self.peers.iter().map(|(&id, sight)| (id, sight.distance().saturating_sub(own))).collect()
+        self.peers.iter().map(|(&id, sight)| (id, sight.estimate().saturating_sub(own))).collect()
     }
 }
 
-impl Sight {
+impl ClockOffset {
     const fn new(distance: i64, now: Instant) -> Self {
         Self { greatest: distance, before: None, since: now, heard: now }
     }
 
-    fn see(&mut self, distance: i64, now: Instant) {
+    fn add_sample(&mut self, distance: i64, now: Instant) {
         self.heard = now;
         if now < self.since.after(WINDOW) {
             self.greatest = self.greatest.max(distance);
@@ -112,7 +112,7 @@ impl Sight {
         (self.greatest, self.since) = (distance, now);
     }
 
-    fn distance(self) -> i64 {
+    fn estimate(self) -> i64 {
         self.before.map_or(self.greatest, |before| before.max(self.greatest))
     }
 
@@ -123,7 +123,7 @@ impl Sight {
 
 /// This node's clock if it is close to the median of all, else the median. Of two middle values the
 /// earlier one counts, because a time that is too late could not be taken back.
-fn agreed(own: u64, mut others: Vec<u64>) -> u64 {
+fn own_or_median(own: u64, mut others: Vec<u64>) -> u64 {
     others.push(own);
     others.sort_unstable();
     let median = others[(others.len() - 1) / 2];
@@ -135,7 +135,7 @@ fn millis(moment: Instant) -> u64 {
 }
 
 /// `a - b`, saturating, because a peer may send any value.
-fn difference(a: u64, b: u64) -> i64 {
+fn saturating_diff(a: u64, b: u64) -> i64 {
     let distance = i64::try_from(a.abs_diff(b)).unwrap_or(i64::MAX);
     if a < b { -distance } else { distance }
 }
@@ -149,7 +149,7 @@ mod tests {
     const NOW: u64 = 20_000 * DAY;
 
     #[test]
-    fn a_clock_that_the_others_do_not_bear_out_does_not_count() {
+    fn outlier_clock_is_replaced_by_median() {
         let (ahead, behind) = (NOW + 40 * DAY, 0);
         for (own, others, agreed_on) in [
             (NOW, vec![], NOW),
@@ -164,26 +164,26 @@ mod tests {
             (NOW, vec![ahead], NOW),
             (NOW, vec![ahead, ahead, NOW], NOW),
         ] {
-            assert_eq!(agreed(own, others.clone()), agreed_on, "{own} {others:?}");
+            assert_eq!(own_or_median(own, others.clone()), agreed_on, "{own} {others:?}");
         }
     }
 
     #[test]
-    fn the_fastest_message_tells_how_far_a_clock_is() {
+    fn clock_offset_comes_from_fastest_message() {
         let at = |millis: u64| Instant::from_nanos(millis * 1_000_000);
-        let mut sight = Sight::new(-5000, at(0));
-        assert_eq!(sight.distance(), -5000, "it was on its way for long");
-        sight.see(-2, at(10));
-        sight.see(-3000, at(1000));
-        assert_eq!(sight.distance(), -2);
-        sight.see(-3000, at(2500));
-        assert_eq!(sight.distance(), -2, "as the window before has seen");
-        sight.see(-3000, at(4600));
-        assert_eq!(sight.distance(), -3000, "it was set back");
+        let mut sight = ClockOffset::new(-5000, at(0));
+        assert_eq!(sight.estimate(), -5000, "it was on its way for long");
+        sight.add_sample(-2, at(10));
+        sight.add_sample(-3000, at(1000));
+        assert_eq!(sight.estimate(), -2);
+        sight.add_sample(-3000, at(2500));
+        assert_eq!(sight.estimate(), -2, "as the window before has seen");
+        sight.add_sample(-3000, at(4600));
+        assert_eq!(sight.estimate(), -3000, "it was set back");
     }
 
     #[test]
-    fn what_a_peer_says_of_its_clock_is_never_too_much() {
+    fn extreme_peer_clocks_do_not_overflow() {
         let id = |number| NodeId::new(number).unwrap();
         let (mut clocks, now, own) =
             (Clocks::default(), Instant::from_nanos(5_000_000), Timestamp(NOW));

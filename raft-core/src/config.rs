@@ -173,7 +173,7 @@ impl Config {
     /// The first field that breaks its rule.
     pub fn validate(&self) -> Result<(), ConfigError> {
         let broken = |rule: &Rule| !rule.holds;
-        match self.rules_of_time().into_iter().chain(self.rules_of_size()).find(broken) {
+        match self.timing_rules().into_iter().chain(self.size_rules()).find(broken) {
             Some(Rule { field, value, rule, .. }) => Err(ConfigError { field, value, rule }),
             None => Ok(()),
         }
@@ -195,7 +195,7 @@ impl Config {
         Some(Duration::from_nanos(u64::try_from(nanos).unwrap_or(u64::MAX)))
     }
 
-    fn rules_of_time(&self) -> [Rule; 4] {
+    fn timing_rules(&self) -> [Rule; 4] {
         let (election, heartbeat) = (self.election_timeout, self.heartbeat_interval);
         let drift = self.lease_clock_drift_ppm.unwrap_or(0);
         [
@@ -227,7 +227,7 @@ impl Config {
         ]
     }
 
-    fn rules_of_size(&self) -> [Rule; 10] {
+    fn size_rules(&self) -> [Rule; 10] {
         let at_least_one = |field, value: u64| Rule {
             field,
             value: value.into(),
@@ -284,14 +284,14 @@ mod tests {
     }
 
     #[test]
-    fn the_defaults_are_sound() {
+    fn default_config_is_valid() {
         assert_eq!(config().validate(), Ok(()));
     }
 
     #[test]
-    fn each_broken_rule_names_its_field() {
-        type Break = fn(&mut Config);
-        let cases: [(&str, Break); 13] = [
+    fn validation_error_names_invalid_field() {
+        type Mutation = fn(&mut Config);
+        let cases: [(&str, Mutation); 13] = [
             ("heartbeat_interval", |c| {
                 c.heartbeat_interval = Duration::ZERO;
             }),

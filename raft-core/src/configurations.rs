@@ -56,7 +56,7 @@ impl Configurations {
 
     /// The newest name of the cluster, if it is committed: by `committed`, or because another
     /// configuration follows, which a leader appends only after a commit of the one before.
-    pub(crate) fn cluster(&self, committed: LogIndex) -> Option<DirectoryId> {
+    pub(crate) fn committed_cluster_id(&self, committed: LogIndex) -> Option<DirectoryId> {
         let names =
             |stack: &[(LogIndex, Membership)]| stack.iter().rev().find_map(|it| it.1.cluster());
         let is_open = self.stack.len() > 1 && self.current_index() > committed;
@@ -68,7 +68,7 @@ impl Configurations {
     /// decides: an earlier one may refer to a node that had the id before. A bootstrap
     /// configuration, or one of an older program, records no directory, and refers to a node that
     /// did not join later.
-    pub(crate) fn mean(&self, node: &Config) -> bool {
+    pub(crate) fn is_same_member(&self, node: &Config) -> bool {
         let newest = self.stack.iter().rev().find(|(_, members)| members.contains(node.id));
         match newest.and_then(|(_, members)| members.directory(node.id)) {
             Some(named) => node.directory.is_none_or(|own| own == named),
@@ -113,13 +113,13 @@ mod tests {
         Membership::new([NodeId::new(voter).unwrap()]).unwrap()
     }
 
-    fn change(index: u64, voter: u64) -> Entry {
+    fn membership_entry(index: u64, voter: u64) -> Entry {
         let payload = Payload::Membership(membership(voter));
         Entry { index: LogIndex(index), term: Term(1), timestamp: Timestamp(0), payload }
     }
 
     #[test]
-    fn the_newest_configuration_with_a_number_says_whose_it_is() {
+    fn newest_configuration_decides_owner_of_node_id() {
         let [old, new] = [7, 8].map(DirectoryId::new);
         let node = |directory, joined| {
             let config = Config::new(NodeId::new(1).unwrap(), 1);
@@ -127,7 +127,7 @@ mod tests {
         };
         let mean = |members: &[&Membership], node: &Config| {
             let stack = (1..).map(LogIndex).zip(members.iter().map(|&it| it.clone())).collect();
-            Configurations { stack }.mean(node)
+            Configurations { stack }.is_same_member(node)
         };
         let unnamed = membership(1);
         let named = |directory: Option<DirectoryId>| {
@@ -145,8 +145,8 @@ mod tests {
     }
 
     #[test]
-    fn a_compaction_keeps_what_is_in_effect_at_its_end_and_no_more() {
-        let entries = [change(3, 2), change(5, 3), change(9, 4)];
+    fn compaction_drops_only_superseded_configurations() {
+        let entries = [membership_entry(3, 2), membership_entry(5, 3), membership_entry(9, 4)];
         let mut all = Configurations::new(LogIndex(0), membership(1), &entries);
         for (index, kept, from, voter) in [(2, 4, 0, 1), (5, 2, 5, 3), (6, 2, 5, 3), (9, 1, 9, 4)] {
             all.compact(LogIndex(index));

@@ -151,7 +151,7 @@ mod tests {
     use crate::types::{LogIndex, Term, Timestamp};
     use alloc::vec;
 
-    fn run(terms: &[u64]) -> Entries {
+    fn entries_of_terms(terms: &[u64]) -> Entries {
         let entry = |(index, &term)| Entry {
             index: LogIndex(index),
             term: Term(term),
@@ -162,12 +162,15 @@ mod tests {
     }
 
     #[test]
-    fn runs_are_equal_if_their_entries_are_whatever_they_are_parts_of() {
-        assert_eq!(run(&[1, 1, 2]).slice(0..2), run(&[1, 1]));
-        assert_ne!(run(&[1, 1, 2]).slice(0..2), run(&[1, 2]));
-        assert_ne!(run(&[1, 1]), run(&[1, 1, 2]));
-        assert_eq!(digest(&run(&[1, 1, 2]).slice(0..2)), digest(&run(&[1, 1])));
-        assert_ne!(digest(&run(&[1, 2])), digest(&run(&[1, 1])));
+    fn slices_compare_and_hash_by_content() {
+        assert_eq!(entries_of_terms(&[1, 1, 2]).slice(0..2), entries_of_terms(&[1, 1]));
+        assert_ne!(entries_of_terms(&[1, 1, 2]).slice(0..2), entries_of_terms(&[1, 2]));
+        assert_ne!(entries_of_terms(&[1, 1]), entries_of_terms(&[1, 1, 2]));
+        assert_eq!(
+            digest(&entries_of_terms(&[1, 1, 2]).slice(0..2)),
+            digest(&entries_of_terms(&[1, 1]))
+        );
+        assert_ne!(digest(&entries_of_terms(&[1, 2])), digest(&entries_of_terms(&[1, 1])));
     }
 
     /// FNV-1a.
@@ -192,11 +195,11 @@ mod tests {
     }
 
     #[test]
-    fn what_is_committed_is_looked_at_taken_out_or_forgotten() {
+    fn committed_buffer_iterates_drains_and_clears() {
         let mut committed = Committed::default();
         assert!(committed.is_empty());
         assert_eq!(committed.last(), None);
-        let (long, short) = (run(&[1, 1, 2]), run(&[3]));
+        let (long, short) = (entries_of_terms(&[1, 1, 2]), entries_of_terms(&[3]));
         committed.push(long.clone());
         committed.push(short.clone());
         assert!(!committed.is_empty());

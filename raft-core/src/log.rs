@@ -55,7 +55,7 @@ impl Run {
 
 /// How a run of entries from a leader fits into the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Fit {
+pub(crate) struct AppendMatch {
     /// How many of them the log already has.
     pub(crate) known: usize,
     /// The first index at which the log has another entry, if any.
@@ -121,20 +121,20 @@ impl Log {
         if index <= self.base.index || index > self.last.index {
             return None;
         }
-        if index > self.sealed() {
-            return self.open.get(distance(self.sealed().next(), index));
+        if index > self.last_sealed() {
+            return self.open.get(distance(self.last_sealed().next(), index));
         }
-        let run = &self.runs[self.run_of(index)];
+        let run = &self.runs[self.find_run(index)];
         run.entries.get(distance(run.first, index))
     }
 
     /// The last index in a shared run.
-    fn sealed(&self) -> LogIndex {
+    fn last_sealed(&self) -> LogIndex {
         LogIndex(self.last.index.0 - self.open.len() as u64)
     }
 
     /// The number of the run that holds `index`; there must be one.
-    fn run_of(&self, index: LogIndex) -> usize {
+    fn find_run(&self, index: LogIndex) -> usize {
         // Most lookups are near the end: entries that were just appended, committed or applied.
         let near = (0..self.runs.len()).rev().take(4).find(|&at| self.runs[at].first <= index);
         near.unwrap_or_else(|| self.runs.partition_point(|run| run.first <= index) - 1)
@@ -199,7 +199,7 @@ impl Log {
         debug_assert_eq!(entries[0].index, self.last.index.next());
         debug_assert!(entries[0].term >= self.last.term);
         self.last = last.position();
-        let end = self.end() + bytes(&entries);
+        let end = self.sealed_end_offset() + total_bytes(&entries);
         self.runs.push_back(Run::new(entries, end));
     }
 
@@ -214,20 +214,20 @@ impl Log {
     #[inline(never)]
     fn seal_open(&mut self) {
         let entries = self.open.drain(..).collect();
-        let end = self.end() + core::mem::take(&mut self.open_bytes);
+        let end = self.sealed_end_offset() + core::mem::take(&mut self.open_bytes);
         self.runs.push_back(Run::new(entries, end));
     }
 
     /// Bytes up to the end of the last run.
-    fn end(&self) -> u64 {
+    fn sealed_end_offset(&self) -> u64 {
         self.runs.back().map_or(self.base_end, |run| run.end)
     }
 
     /// Compares `entries` with the log, which contains the entry before them.
-    pub(crate) fn fit(&self, entries: &[Entry]) -> Fit {
+    pub(crate) fn match_entries(&self, entries: &[Entry]) -> AppendMatch {
         let known = entries.iter().take_while(|entry| self.contains(entry.position())).count();
         let conflict = entries.get(known).map(|entry| entry.index);
-        Fit { known, conflict: conflict.filter(|&index| index <= self.last().index) }
+        AppendMatch { known, conflict: conflict.filter(|&index| index <= self.last().index) }
     }
 
     /// Removes the entry at `from` and all after it (§5.3). They no longer count as durable, and
@@ -237,12 +237,12 @@ impl Log {
             return;
         }
         self.seal();
-        let kept = self.run_of(from);
+        let kept = self.find_run(from);
         self.runs.truncate(kept + 1);
         if let Some(run) = self.runs.pop_back() {
             let entries = run.entries.slice(0..distance(run.first, from));
             if !entries.is_empty() {
-                let end = self.end() + bytes(&entries);
+                let end = self.sealed_end_offset() + total_bytes(&entries);
                 self.runs.push_back(Run::new(entries, end));
             }
         }
@@ -262,7 +262,7 @@ impl Log {
         let Some(entry) = self.get(to) else { return };
         let (base, timestamp) = (entry.position(), entry.timestamp);
         self.base_end = self.bytes_through(to);
-        self.runs.drain(..self.run_of(to));
+        self.runs.drain(..self.find_run(to));
         if let Some(run) = self.runs.front_mut() {
             let gone = distance(run.first, to) + 1;
             run.entries = run.entries.slice(gone..run.entries.len());
@@ -280,7 +280,7 @@ impl Log {
     pub(crate) fn reset(&mut self, base: LogPosition, timestamp: Timestamp, agreed: LogIndex) {
         debug_assert!(base.index >= self.last().index || !self.contains(base));
         self.seal();
-        self.base_end = self.end();
+        self.base_end = self.sealed_end_offset();
         self.runs.clear();
         self.base = base;
         self.base_timestamp = timestamp;
@@ -292,15 +292,15 @@ impl Log {
 
     /// The index up to which entries can be compacted, so that the remaining ones up to `to` have
     /// at most `bytes_max` bytes.
-    pub(crate) fn trailing_from(&self, to: LogIndex, bytes_max: u64) -> LogIndex {
+    pub(crate) fn compaction_limit(&self, to: LogIndex, bytes_max: u64) -> LogIndex {
         let limit = self.bytes_through(to).saturating_sub(bytes_max);
         if limit <= self.base_end {
             return self.base.index;
         }
         let whole = self.runs.partition_point(|run| run.end < limit);
         let gone = match self.runs.get(whole) {
-            Some(run) => LogIndex(run.first.0 + fitting(run, limit - 1) as u64),
-            None => self.sealed(),
+            Some(run) => LogIndex(run.first.0 + count_within_limit(run, limit - 1) as u64),
+            None => self.last_sealed(),
         };
         gone.min(to)
     }
@@ -309,7 +309,7 @@ impl Log {
     pub(crate) fn take_unwritten(&mut self) -> (Option<LogIndex>, Entries) {
         self.seal();
         let last = self.last().index;
-        let entries = self.share(self.written.next(), last, u64::MAX);
+        let entries = self.slice(self.written.next(), last, u64::MAX);
         self.written = last;
         (self.truncated.take(), entries)
     }
@@ -328,15 +328,15 @@ impl Log {
     /// The entries from `from` to `to`, as many as fit into `bytes_max`, but at least one if there
     /// is one. They come as one run, copied only if the log has them in several.
     #[inline]
-    pub(crate) fn share(&self, from: LogIndex, to: LogIndex, bytes_max: u64) -> Entries {
-        match self.last_run(from, to, bytes_max) {
+    pub(crate) fn slice(&self, from: LogIndex, to: LogIndex, bytes_max: u64) -> Entries {
+        match self.exact_last_run(from, to, bytes_max) {
             Some(run) => run.clone(),
-            None => self.join_pieces(from, to, bytes_max),
+            None => self.concat_slices(from, to, bytes_max),
         }
     }
 
-    fn join_pieces(&self, from: LogIndex, to: LogIndex, bytes_max: u64) -> Entries {
-        let mut pieces = self.pieces(from, to, bytes_max);
+    fn concat_slices(&self, from: LogIndex, to: LogIndex, bytes_max: u64) -> Entries {
+        let mut pieces = self.run_slices(from, to, bytes_max);
         let Some(first) = pieces.next() else { return Entries::default() };
         match pieces.next() {
             None => first,
@@ -350,20 +350,20 @@ impl Log {
     }
 
     /// The last run, if it is exactly these entries and fits. A node that keeps up needs no other.
-    pub(crate) fn last_run(
+    pub(crate) fn exact_last_run(
         &self,
         from: LogIndex,
         to: LogIndex,
         bytes_max: u64,
     ) -> Option<&Entries> {
         let mut runs = self.runs.iter().rev();
-        let run = runs.next().filter(|run| run.first == from && to == self.sealed())?;
+        let run = runs.next().filter(|run| run.first == from && to == self.last_sealed())?;
         let begin = runs.next().map_or(self.base_end, |before| before.end);
         (run.end - begin <= bytes_max).then_some(&run.entries)
     }
 
     /// As `share`, but run by run, without copying.
-    pub(crate) fn pieces(
+    pub(crate) fn run_slices(
         &self,
         from: LogIndex,
         to: LogIndex,
@@ -372,9 +372,9 @@ impl Log {
         debug_assert!(self.open.is_empty(), "shared before it was sealed");
         let to = to.min(self.last.index);
         let some = from > self.base.index && from <= to;
-        let first = if some { self.run_of(from) } else { self.runs.len() };
+        let first = if some { self.find_run(from) } else { self.runs.len() };
         let limit = self.runs.get(first).map_or(0, |run| {
-            let before = run.end - bytes(&run.entries[distance(run.first, from)..]);
+            let before = run.end - total_bytes(&run.entries[distance(run.first, from)..]);
             before.saturating_add(bytes_max)
         });
         let mut next = from;
@@ -384,7 +384,7 @@ impl Log {
             let start = distance(run.first, next);
             let mut count = distance(next, to).saturating_add(1).min(run.entries.len() - start);
             if run.end > limit {
-                let fits = fitting(run, limit).saturating_sub(start);
+                let fits = count_within_limit(run, limit).saturating_sub(start);
                 count = count.min(if next == from { fits.max(1) } else { fits });
                 runs = 0..0; // The later runs do not fit.
             }
@@ -395,7 +395,7 @@ impl Log {
 
     /// Bytes of all entries.
     pub(crate) fn bytes(&self) -> u64 {
-        self.end() + self.open_bytes - self.base_end
+        self.sealed_end_offset() + self.open_bytes - self.base_end
     }
 
     /// Bytes of the entries after `from` up to `to`.
@@ -408,16 +408,17 @@ impl Log {
 
     fn bytes_through(&self, index: LogIndex) -> u64 {
         if index >= self.last.index {
-            return self.end() + self.open_bytes;
+            return self.sealed_end_offset() + self.open_bytes;
         }
         if index <= self.base.index {
             return self.base_end;
         }
-        if index > self.sealed() {
-            return self.end() + bytes(&self.open[..=distance(self.sealed().next(), index)]);
+        if index > self.last_sealed() {
+            return self.sealed_end_offset()
+                + total_bytes(&self.open[..=distance(self.last_sealed().next(), index)]);
         }
-        let run = &self.runs[self.run_of(index)];
-        run.end - bytes(&run.entries[distance(run.first, index) + 1..])
+        let run = &self.runs[self.find_run(index)];
+        run.end - total_bytes(&run.entries[distance(run.first, index) + 1..])
     }
 
     /// Hashes the visible state. How the entries are divided into runs does not matter, nor do the
@@ -454,8 +455,8 @@ impl Log {
 }
 
 /// How many entries of the run end within `limit`.
-fn fitting(run: &Run, limit: u64) -> usize {
-    let mut end = run.end - bytes(&run.entries);
+fn count_within_limit(run: &Run, limit: u64) -> usize {
+    let mut end = run.end - total_bytes(&run.entries);
     let fits = |entry: &&Entry| {
         end += entry.size_bytes();
         end <= limit
@@ -463,7 +464,7 @@ fn fitting(run: &Run, limit: u64) -> usize {
     run.entries.iter().take_while(fits).count()
 }
 
-fn bytes(entries: &[Entry]) -> u64 {
+fn total_bytes(entries: &[Entry]) -> u64 {
     entries.iter().map(Entry::size_bytes).sum()
 }
 
@@ -487,14 +488,14 @@ mod tests {
         }
     }
 
-    fn log(terms: &[u64]) -> Log {
+    fn log_of_terms(terms: &[u64]) -> Log {
         let entries = (1..).zip(terms).map(|(index, &term)| entry(index, term)).collect();
         Log::restored(LogPosition::default(), Timestamp(0), entries)
     }
 
     #[test]
-    fn a_truncation_lowers_what_counts_as_durable() {
-        let mut log = log(&[1, 1, 2]);
+    fn truncation_lowers_durable_index() {
+        let mut log = log_of_terms(&[1, 1, 2]);
         assert_eq!(log.durable(), LogIndex(3));
         log.truncate_from(LogIndex(2));
         log.append(entry(2, 3));
@@ -504,8 +505,8 @@ mod tests {
     }
 
     #[test]
-    fn two_truncations_before_a_write_are_one() {
-        let mut log = log(&[1, 1, 1]);
+    fn truncations_before_one_write_are_merged() {
+        let mut log = log_of_terms(&[1, 1, 1]);
         log.truncate_from(LogIndex(3));
         log.append(entry(3, 2));
         log.truncate_from(LogIndex(2));
@@ -514,26 +515,26 @@ mod tests {
     }
 
     #[test]
-    fn what_was_never_written_needs_no_truncation_on_disk() {
-        let mut log = log(&[1]);
+    fn truncating_unwritten_entries_needs_no_disk_write() {
+        let mut log = log_of_terms(&[1]);
         log.append(entry(2, 1));
         log.truncate_from(LogIndex(2));
         assert_eq!(log.take_unwritten(), (None, vec![].into()));
     }
 
     #[test]
-    fn hints_skip_whole_terms() {
-        let log = log(&[1, 1, 4, 4, 4, 6]);
+    fn conflict_hint_skips_whole_terms() {
+        let log = log_of_terms(&[1, 1, 4, 4, 4, 6]);
         assert_eq!(log.last_at_or_below(LogIndex(6), Term(3)).index, LogIndex(2));
         assert_eq!(log.last_at_or_below(LogIndex(4), Term(9)).index, LogIndex(4));
         assert_eq!(log.last_at_or_below(LogIndex(9), Term(0)), LogPosition::default());
     }
 
     #[test]
-    fn a_range_respects_bytes_but_gives_at_least_one() {
-        let log = log(&[1, 1, 1]);
+    fn slice_respects_byte_limit_but_yields_one_entry() {
+        let log = log_of_terms(&[1, 1, 1]);
         let one = entry(1, 1).size_bytes();
-        let count = |from, to, bytes| log.share(LogIndex(from), LogIndex(to), bytes).len();
+        let count = |from, to, bytes| log.slice(LogIndex(from), LogIndex(to), bytes).len();
         assert_eq!(count(1, 3, 0), 1);
         assert_eq!(count(1, 3, one * 2), 2);
         assert_eq!(count(1, 2, u64::MAX), 2);
@@ -544,7 +545,7 @@ mod tests {
 
     /// However the entries are divided into runs, the log answers as if it were one list of them.
     #[test]
-    fn runs_do_not_show() {
+    fn log_matches_flat_list_for_any_run_split() {
         let terms = [1, 1, 2, 2, 2, 4];
         let all: Vec<Entry> = (1..).zip(terms).map(|(index, term)| entry(index, term)).collect();
         for cuts in 0u32..1 << (terms.len() - 1) {
@@ -555,19 +556,19 @@ mod tests {
                     if cuts >> (entry.index.0 - 1) & 1 == 1 {
                         log.seal();
                     }
-                    compare_questions(&log, &all[..entry.index.0 as usize], 0);
+                    assert_lookups_match(&log, &all[..entry.index.0 as usize], 0);
                 }
                 let _ = log.take_unwritten();
                 log.set_durable(log.last().index);
                 log.compact(LogIndex(base as u64));
                 log.check_invariants();
-                compare(&log, &all, base);
+                assert_matches_model(&log, &all, base);
             }
         }
     }
 
     /// Compares the answers that a log gives even while its last entries are not in a run yet.
-    fn compare_questions(log: &Log, all: &[Entry], base: usize) {
+    fn assert_lookups_match(log: &Log, all: &[Entry], base: usize) {
         let one = all[0].size_bytes();
         let kept = &all[base..];
         for index in 0..=all.len() as u64 + 1 {
@@ -588,8 +589,8 @@ mod tests {
         }
     }
 
-    fn compare(log: &Log, all: &[Entry], base: usize) {
-        compare_questions(log, all, base);
+    fn assert_matches_model(log: &Log, all: &[Entry], base: usize) {
+        assert_lookups_match(log, all, base);
         let one = all[0].size_bytes();
         let kept = &all[base..];
         for index in 0..=all.len() as u64 + 1 {
@@ -597,18 +598,18 @@ mod tests {
                 let (from, to) = (LogIndex(index), LogIndex(other));
                 if index > base as u64 {
                     for count in 0..=all.len() {
-                        let shared = log.share(from, to, count as u64 * one);
+                        let shared = log.slice(from, to, count as u64 * one);
                         let fitting = kept.iter().filter(|entry| entry.index >= from);
                         let fitting = fitting.filter(|entry| entry.index <= to).take(count.max(1));
                         assert!(shared.iter().eq(fitting), "{from}..={to}, room for {count}");
-                        let mut pieces = log.pieces(from, to, count as u64 * one);
+                        let mut pieces = log.run_slices(from, to, count as u64 * one);
                         assert!(pieces.all(|piece| !piece.is_empty()), "{from}..={to}");
                     }
                 } else {
-                    let shared = log.pieces(from, to, u64::MAX).count();
+                    let shared = log.run_slices(from, to, u64::MAX).count();
                     assert_eq!(shared, 0, "{from}..={to} does not begin in the log");
                 }
-                let few = log.trailing_from(to, index * one).0;
+                let few = log.compaction_limit(to, index * one).0;
                 assert_eq!(few, other.saturating_sub(index).max(base as u64).min(other));
             }
         }
@@ -618,7 +619,7 @@ mod tests {
             log.check_invariants();
             let end = if from > base { (from - 1).min(all.len()) } else { all.len() };
             assert!(
-                log.share(log.base().index.next(), LogIndex(99), u64::MAX)
+                log.slice(log.base().index.next(), LogIndex(99), u64::MAX)
                     .iter()
                     .eq(&all[base..end])
             );

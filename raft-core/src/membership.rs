@@ -75,8 +75,9 @@ impl Membership {
         outgoing: impl IntoIterator<Item = NodeId>,
         learners: impl IntoIterator<Item = NodeId>,
     ) -> Result<Self, MembershipError> {
-        let (voters, outgoing) = (sorted(voters), sorted(outgoing));
-        let lists = Lists { voters, outgoing, learners: sorted(learners), ..Lists::default() };
+        let (voters, outgoing) = (sorted_unique(voters), sorted_unique(outgoing));
+        let lists =
+            Lists { voters, outgoing, learners: sorted_unique(learners), ..Lists::default() };
         if lists.voters.is_empty() {
             return Err(MembershipError::NoVoters);
         }
@@ -173,11 +174,11 @@ impl Membership {
     /// The configuration that a joint phase leads to; outside of one, the same configuration.
     #[must_use]
     pub fn target(&self) -> Self {
-        self.name(self.target_lists())
+        self.carry_over_ids(self.target_lists())
     }
 
     /// These members with the names that they have in this configuration.
-    fn name(&self, lists: Lists) -> Self {
+    fn carry_over_ids(&self, lists: Lists) -> Self {
         Self::from(lists).named(self.lists.cluster, self.lists.directories.iter().copied())
     }
 
@@ -191,8 +192,8 @@ impl Membership {
     pub fn with_voter(&self, id: NodeId) -> Self {
         let mut target = self.target_lists();
         target.learners.retain(|&learner| learner != id);
-        target.voters = sorted(target.voters.into_iter().chain([id]));
-        self.name(target)
+        target.voters = sorted_unique(target.voters.into_iter().chain([id]));
+        self.carry_over_ids(target)
     }
 
     /// The target with `id` as a learner, demoted if it is a voter.
@@ -201,8 +202,8 @@ impl Membership {
     /// [`MembershipError::NoVoters`] if `id` is the only voter.
     pub fn with_learner(&self, id: NodeId) -> Result<Self, MembershipError> {
         let mut target = self.without(id)?.target_lists();
-        target.learners = sorted(target.learners.into_iter().chain([id]));
-        Ok(self.name(target))
+        target.learners = sorted_unique(target.learners.into_iter().chain([id]));
+        Ok(self.carry_over_ids(target))
     }
 
     /// The target without `id`.
@@ -213,7 +214,7 @@ impl Membership {
         let other = |&&other: &&NodeId| other != id;
         let keep = |ids: &[NodeId]| ids.iter().filter(other).copied().collect::<Vec<_>>();
         let rest = Self::from_parts(keep(&self.lists.voters), [], keep(&self.lists.learners))?;
-        Ok(self.name((*rest.lists).clone()))
+        Ok(self.carry_over_ids((*rest.lists).clone()))
     }
 
     /// Next step of a membership change: the next configuration to append on the way from this one
@@ -234,7 +235,8 @@ impl Membership {
         if joined + left > 1 {
             next.outgoing.clone_from(&self.lists.voters);
         }
-        self.name(next).named(target.lists.cluster, target.lists.directories.iter().copied())
+        self.carry_over_ids(next)
+            .named(target.lists.cluster, target.lists.directories.iter().copied())
     }
 
     /// Whether the nodes for which `has` is true form a quorum: a majority, in both halves of a
@@ -303,7 +305,7 @@ fn majority_value<T: Ord + Copy>(half: &[NodeId], value: &impl Fn(NodeId) -> T) 
     }
 }
 
-fn sorted(ids: impl IntoIterator<Item = NodeId>) -> Vec<NodeId> {
+fn sorted_unique(ids: impl IntoIterator<Item = NodeId>) -> Vec<NodeId> {
     let mut ids: Vec<NodeId> = ids.into_iter().collect();
     ids.sort_unstable();
     ids.dedup();
@@ -326,20 +328,20 @@ impl serde::Serialize for Membership {
 impl fmt::Display for Membership {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{{")?;
-        list(f, &self.lists.voters)?;
+        write_ids(f, &self.lists.voters)?;
         if !self.lists.outgoing.is_empty() {
             write!(f, " from ")?;
-            list(f, &self.lists.outgoing)?;
+            write_ids(f, &self.lists.outgoing)?;
         }
         if !self.lists.learners.is_empty() {
             write!(f, " learning ")?;
-            list(f, &self.lists.learners)?;
+            write_ids(f, &self.lists.learners)?;
         }
         write!(f, "}}")
     }
 }
 
-fn list(f: &mut fmt::Formatter<'_>, ids: &[NodeId]) -> fmt::Result {
+fn write_ids(f: &mut fmt::Formatter<'_>, ids: &[NodeId]) -> fmt::Result {
     for (n, id) in ids.iter().enumerate() {
         let gap = if n == 0 { "" } else { " " };
         write!(f, "{gap}{id}")?;
@@ -353,7 +355,7 @@ mod tests {
     use alloc::string::ToString;
 
     #[test]
-    fn lists_that_are_no_cluster_are_refused() {
+    fn invalid_member_lists_are_refused() {
         let [one, two] = [1, 2].map(|id| NodeId::new(id).unwrap());
         let said = |voters: &[NodeId], learners: &[NodeId]| {
             let nodes = |ids: &[NodeId]| ids.to_vec();
@@ -366,7 +368,7 @@ mod tests {
     }
 
     #[test]
-    fn members_keep_their_directories_until_they_leave() {
+    fn members_keep_directory_ids_until_removed() {
         let [n1, n2, n3] = [1, 2, 3].map(|id| NodeId::new(id).unwrap());
         let [a, b, c] = [7, 8, 9].map(DirectoryId::new);
         let names = |members: &Membership| [n1, n2, n3].map(|id| members.directory(id));

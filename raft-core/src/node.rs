@@ -3,27 +3,33 @@
 //! [`Node::step`] dispatches each input to the file below `node/` that holds the whole
 //! conversation. Private items of this file are visible only to those files.
 
+mod apply_lag;
 mod change;
 mod commit;
 mod election;
 mod fingerprint;
 mod identity;
 mod invariants;
-mod loaded;
 mod outbox;
-mod prelude;
+mod pending_reads;
+mod precheck;
 mod read;
 mod replication;
 mod role;
 mod snapshot;
-mod timeless;
+mod time_abstraction;
 mod transfer;
-mod waiting;
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
+use change::PendingChange;
+use identity::PeerDisk;
+use outbox::{Outbox, Sender};
+use pending_reads::MinIndexRead;
+use role::Role;
+use snapshot::Snapshots;
 
 use crate::config::Config;
 use crate::configurations::Configurations;
@@ -35,9 +41,9 @@ use crate::membership::Membership;
 use crate::message::{Message, QuestionId};
 use crate::origin::Origin;
 use crate::output::{
-    ChangeOutcome, Consistency, Output, ProposalOutcome, Proposed, ReadId, ReadOutcome, hand_out,
+    ChangeOutcome, Consistency, Output, ProposalOutcome, Proposed, ReadId, ReadOutcome, drain_into,
 };
-use crate::progress::Pace;
+use crate::progress::ReplicationState;
 use crate::random::Random;
 use crate::refusal::{ChangeRefusal, ProposeRefused, ReadRefused, TransferRefusal};
 use crate::restored::{Restored, StartError};
@@ -47,12 +53,6 @@ use crate::types::{
     DirectoryId, Incarnation, Instant, LogIndex, LogPosition, NodeId, Term, Timestamp,
 };
 use crate::write::HardState;
-use change::PendingChange;
-use identity::PeerDisk;
-use outbox::{Outbox, Sender};
-use role::Role;
-use snapshot::Snapshots;
-use waiting::PatientRead;
 
 /// One member of one Raft group, without a clock, a thread, a socket or a file.
 ///
@@ -103,7 +103,7 @@ pub struct Node {
     /// The membership change that was accepted here and whose fate is not known yet.
     change: Option<PendingChange>,
     reads_taken: u64,
-    patient_reads: VecDeque<PatientRead>,
+    patient_reads: VecDeque<MinIndexRead>,
     snapshots: Snapshots,
 
     // What the next poll hands out.
@@ -121,7 +121,7 @@ impl Node {
     /// If the configuration breaks a rule, or the restored state is not that of a Raft node.
     pub fn new(config: Config, restored: Restored, now: Instant) -> Result<Self, StartError> {
         config.validate().map_err(StartError::Config)?;
-        restored.check()?;
+        restored.validate()?;
         let Restored { hard_state, incarnation, base, entries, snapshot, lost } = restored;
         let LogBase { position, timestamp, membership, membership_index } = base;
         let configurations = Configurations::new(membership_index, membership, &entries);
@@ -130,7 +130,7 @@ impl Node {
         // Before this start the node may have heard from a leader that still holds a lease.
         let leases = config.lease_clock_drift_ppm.is_some();
         let sticky_until = if leases { now.after(config.election_timeout) } else { now };
-        let election_deadline = now.after(random.between_once_and_twice(config.election_timeout));
+        let election_deadline = now.after(random.jittered_timeout(config.election_timeout));
         let mut node = Self {
             outbox: Outbox::new(config.seed, hard_state),
             config,
@@ -177,9 +177,9 @@ impl Node {
             Input::PeerGone(peer) => self.on_peer_gone(peer),
             Input::Written(receipt) => self.on_written(&receipt),
             Input::Applied(index) => self.on_applied(index),
-            Input::SnapshotCut(snapshot) => self.on_snapshot_cut(snapshot),
+            Input::SnapshotCut(snapshot) => self.on_snapshot_taken(snapshot),
             Input::ChunkRead { order, bytes } => self.on_chunk_read(&order, bytes),
-            Input::SnapshotHeld { snapshot, bytes } => self.on_snapshot_held(snapshot, bytes),
+            Input::SnapshotHeld { snapshot, bytes } => self.on_snapshot_stored(snapshot, bytes),
         }
         self.debug_check_invariants();
     }
@@ -213,7 +213,7 @@ impl Node {
     /// If no leader is known, or too many reads are waiting.
     pub fn read(&mut self, now: Instant, consistency: Consistency) -> Result<ReadId, ReadRefused> {
         self.advance_clock(now);
-        let result = self.take_read(consistency);
+        let result = self.start_read(consistency);
         self.debug_check_invariants();
         result
     }
@@ -238,7 +238,7 @@ impl Node {
         self.advance_clock(now);
         self.check_change(target, expected)?;
         let change = self.begin_change(timestamp, target);
-        self.watch_change(change);
+        self.track_change(change);
         self.debug_check_invariants();
         Ok(change)
     }
@@ -267,7 +267,7 @@ impl Node {
     pub fn step_down(&mut self, now: Instant) {
         self.advance_clock(now);
         if matches!(self.role, Role::Leader(_)) {
-            self.give_up_transfer();
+            self.abort_transfer();
             self.become_follower(self.hard_state.term);
         }
         self.debug_check_invariants();
@@ -287,32 +287,32 @@ impl Node {
     /// [`Input::SnapshotCut`] when the snapshot is durable.
     #[must_use]
     pub fn snapshot_base(&self, index: LogIndex) -> Option<LogBase> {
-        self.base_at(index)
+        self.log_base_at(index)
     }
 
     /// Appends all work for the caller to `output`, and reuses its buffers.
     pub fn poll(&mut self, output: &mut Output) {
         self.log.seal();
         self.start_read_round();
-        self.ask_leader_for_index();
+        self.request_read_index();
         self.replicate();
-        self.hand_over_while_loading();
-        self.hand_over();
-        self.retire();
-        self.acknowledge_leader();
+        self.transfer_if_apply_lags();
+        self.send_timeout_now();
+        self.step_down_if_not_voter();
+        self.send_append_ack();
         self.poll_snapshots(output);
         // The caller has not taken the last write yet, and must not lose it: the next one waits.
         if output.write.is_none() && self.has_unwritten() {
             output.write = Some(self.take_write());
         }
-        self.outbox.release(self.hard_state, &mut output.messages);
-        if self.snapshots.hand_out_restore(self.log.durable(), output) {
-            self.hand_out_committed(&mut output.committed);
+        self.outbox.flush_if_durable(self.hard_state, &mut output.messages);
+        if self.snapshots.try_emit_restore(self.log.durable(), output) {
+            self.emit_committed(&mut output.committed);
         }
-        hand_out(&mut self.read_outcomes, &mut output.reads);
-        hand_out(&mut self.proposal_outcomes, &mut output.proposals);
-        hand_out(&mut self.change_outcomes, &mut output.changes);
-        hand_out(&mut self.events, &mut output.events);
+        drain_into(&mut self.read_outcomes, &mut output.reads);
+        drain_into(&mut self.proposal_outcomes, &mut output.proposals);
+        drain_into(&mut self.change_outcomes, &mut output.changes);
+        drain_into(&mut self.events, &mut output.events);
         self.debug_check_invariants();
     }
 
@@ -328,7 +328,7 @@ impl Node {
             Role::Follower(follower) => self.election_timer().min(follower.reads.retry_due()),
             Role::PreCandidate(_) | Role::Candidate(_) => self.election_timer(),
         };
-        of_role.min(self.patience_deadline()).min(self.snapshots.ask_due())
+        of_role.min(self.min_index_read_deadline()).min(self.snapshots.next_request_at())
     }
 
     /// The state of this node, for operators and metrics.
@@ -344,7 +344,7 @@ impl Node {
             durable: self.log.durable(),
             commit: self.commit_index,
             applied: self.applied,
-            loaded: self.has_loaded(),
+            loaded: self.apply_caught_up(),
             base: self.log.base(),
             snapshot: self.snapshots.held.newest().map(Snapshot::id),
             membership: self.membership().clone(),
@@ -370,24 +370,24 @@ impl Node {
     }
 
     fn on_timer(&mut self) {
-        if self.now >= self.patience_deadline() {
-            self.release_patient_reads();
+        if self.now >= self.min_index_read_deadline() {
+            self.resolve_min_index_reads();
         }
         match &self.role {
             Role::Leader(leader) => {
                 if self.now >= self.quorum_deadline(leader) {
                     self.step_down_without_quorum();
                 } else if self.now >= self.disk_deadline() {
-                    self.step_down_with_hanging_disk();
+                    self.step_down_on_disk_stall();
                 } else if self.now >= Self::transfer_deadline(leader) {
-                    self.give_up_transfer();
+                    self.abort_transfer();
                 } else if self.now >= leader.heartbeat_due {
                     self.heartbeat();
                 }
             }
             Role::Follower(_) | Role::PreCandidate(_) | Role::Candidate(_) => {
                 if self.now >= self.election_timer() {
-                    if !self.gives_way() {
+                    if !self.try_defer_campaign() {
                         self.campaign();
                     }
                 } else {
@@ -400,10 +400,10 @@ impl Node {
     /// The state machine has applied the entries up to `index`, so the node may hand out more.
     fn on_applied(&mut self, index: LogIndex) {
         if index < self.applied || index > self.handed_out {
-            return self.ignore(None, Ignored::BadAppliedIndex);
+            return self.report_ignored(None, Ignored::BadAppliedIndex);
         }
         self.applied = index;
-        self.stop_giving_way();
+        self.resume_deferred_campaign();
     }
 
     /// Treats a clock that goes back as standing still.
@@ -415,13 +415,13 @@ impl Node {
         self.configurations.current()
     }
 
-    fn new_question(&mut self) -> QuestionId {
+    fn next_request_id(&mut self) -> QuestionId {
         self.questions += 1;
         QuestionId { life: self.config.seed, number: self.questions }
     }
 
     fn send(&mut self, to: NodeId, message: Message) {
-        let envelope = self.sender().to(to, message);
+        let envelope = self.sender().envelope_to(to, message);
         self.outbox.push(envelope);
     }
 
@@ -430,7 +430,7 @@ impl Node {
         Sender { group, id, term: self.hard_state.term, incarnation: self.incarnation }
     }
 
-    fn ignore(&mut self, from: Option<NodeId>, why: Ignored) {
+    fn report_ignored(&mut self, from: Option<NodeId>, why: Ignored) {
         self.events.push(Event::Ignored { from, why });
     }
 
@@ -443,11 +443,13 @@ impl Node {
             match_index: peer.match_index,
             next_index: peer.next_index,
             recently_active: peer.is_active(self.now, self.config.election_timeout),
-            loading: self.loading(peer),
+            loading: self.applied_if_lagging(peer),
             pace: match peer.pace {
-                Pace::Probe { .. } => PeerPace::Probe,
-                Pace::Replicate(_) => PeerPace::Replicate,
-                Pace::Snapshot { held, .. } => PeerPace::Snapshot { held: held.unwrap_or(0) },
+                ReplicationState::Probe { .. } => PeerPace::Probe,
+                ReplicationState::Replicate(_) => PeerPace::Replicate,
+                ReplicationState::Snapshot { held, .. } => {
+                    PeerPace::Snapshot { held: held.unwrap_or(0) }
+                }
             },
         };
         leader.peers.iter().map(status).collect()

@@ -25,13 +25,13 @@ impl Origin {
 }
 
 /// Whether both ids are known, and differ.
-pub(crate) fn differ(one: Option<DirectoryId>, other: Option<DirectoryId>) -> bool {
+pub(crate) fn ids_conflict(one: Option<DirectoryId>, other: Option<DirectoryId>) -> bool {
     one.zip(other).is_some_and(|(one, other)| one != other)
 }
 
 impl Membership {
     /// Whether the member with this number has another directory.
-    pub(crate) fn contradicts(&self, id: NodeId, directory: Option<DirectoryId>) -> bool {
-        differ(self.directory(id), directory)
+    pub(crate) fn has_other_directory(&self, id: NodeId, directory: Option<DirectoryId>) -> bool {
+        ids_conflict(self.directory(id), directory)
     }
 }

@@ -13,7 +13,7 @@ use crate::write::Write;
 /// Moves items to the end of a buffer of the [`Output`]. Mostly there are none, and `append` would
 /// call `memcpy` even then.
 #[inline]
-pub(crate) fn hand_out<T>(items: &mut Vec<T>, to: &mut Vec<T>) {
+pub(crate) fn drain_into<T>(items: &mut Vec<T>, to: &mut Vec<T>) {
     if !items.is_empty() {
         to.append(items);
     }
@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn an_output_with_anything_in_it_is_not_empty() {
+    fn output_with_any_field_set_is_not_empty() {
         let node = NodeId::new(1).unwrap();
         let (snapshot, at) = (snapshot(node), LogPosition::new(Term(1), LogIndex(1)));
         let (base, id) = (snapshot.base.clone(), snapshot.id());

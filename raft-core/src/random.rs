@@ -20,12 +20,12 @@ impl Random {
     }
 
     /// A time from `shortest` up to, not including, twice that.
-    pub(crate) fn between_once_and_twice(&mut self, shortest: Duration) -> Duration {
-        shortest.saturating_add(self.up_to(shortest))
+    pub(crate) fn jittered_timeout(&mut self, shortest: Duration) -> Duration {
+        shortest.saturating_add(self.duration_below(shortest))
     }
 
     /// A time below `longest`.
-    pub(crate) fn up_to(&mut self, longest: Duration) -> Duration {
+    pub(crate) fn duration_below(&mut self, longest: Duration) -> Duration {
         let nanos = u64::try_from(longest.as_nanos()).unwrap_or(u64::MAX).max(1);
         // The high half of a 128-bit product is uniform to within nanos / 2^64.
         Duration::from_nanos(((u128::from(self.next()) * u128::from(nanos)) >> 64) as u64)
@@ -37,11 +37,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn timeouts_spread_over_the_whole_range() {
+    fn jittered_timeouts_cover_whole_range() {
         let mut random = Random::new(7);
         let shortest = Duration::from_millis(100);
         let drawn: alloc::vec::Vec<_> =
-            (0..1000).map(|_| random.between_once_and_twice(shortest)).collect();
+            (0..1000).map(|_| random.jittered_timeout(shortest)).collect();
         assert!(drawn.iter().all(|&time| time >= shortest && time < shortest * 2));
         assert!(drawn.iter().any(|&time| time < shortest * 11 / 10));
         assert!(drawn.iter().any(|&time| time > shortest * 19 / 10));

@@ -234,7 +234,7 @@ mod tests {
 
     /// A client reads this when it gets no answer.
     #[test]
-    fn refusals_say_what_to_do_or_to_wait_for() {
+    fn refusal_messages_state_their_reason() {
         let leader = NodeId::new(2);
         let commit = LogIndex(7);
         let refused =

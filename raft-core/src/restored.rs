@@ -69,7 +69,7 @@ impl Restored {
     }
 
     /// Checks whether this can be the state of a Raft node.
-    pub(crate) fn check(&self) -> Result<(), StartError> {
+    pub(crate) fn validate(&self) -> Result<(), StartError> {
         let base = self.base.position;
         let mut last = base;
         let snapshot = self.snapshot.as_ref().map(|snapshot| snapshot.base.position);
@@ -179,33 +179,33 @@ mod tests {
 
     /// Checks a node with an empty log after a snapshot that ends at `index`, and a vote record of
     /// `term`.
-    fn restored(index: LogIndex, term: Term) -> Result<(), StartError> {
+    fn validate_restored(index: LogIndex, term: Term) -> Result<(), StartError> {
         let membership = Membership::new([NodeId::new(1).unwrap()]).unwrap();
         let mut restored = Restored::empty(membership.clone());
         restored.base.position = LogPosition::new(Term(1), index);
         restored.hard_state.term = term;
         restored.snapshot = Some(Snapshot { base: restored.base.clone(), length: 1, digest: 0 });
-        restored.check()
+        restored.validate()
     }
 
     #[test]
-    fn what_is_restored_is_possible_up_to_the_limits() {
+    fn restored_index_and_term_beyond_limits_are_rejected() {
         let beyond = |limit: u64| limit + 1;
-        assert_eq!(restored(INDEX_MAX, TERM_MAX), Ok(()));
-        assert_eq!(restored(LogIndex(0), Term(1)), Ok(()), "a snapshot of nothing");
+        assert_eq!(validate_restored(INDEX_MAX, TERM_MAX), Ok(()));
+        assert_eq!(validate_restored(LogIndex(0), Term(1)), Ok(()), "a snapshot of nothing");
         let (index, term) = (LogIndex(beyond(INDEX_MAX.0)), Term(beyond(TERM_MAX.0)));
-        assert_eq!(restored(index, TERM_MAX), Err(StartError::AbsurdIndex(index)));
-        assert_eq!(restored(INDEX_MAX, term), Err(StartError::AbsurdTerm(term)));
+        assert_eq!(validate_restored(index, TERM_MAX), Err(StartError::AbsurdIndex(index)));
+        assert_eq!(validate_restored(INDEX_MAX, term), Err(StartError::AbsurdTerm(term)));
     }
 
     #[test]
-    fn a_log_without_its_beginning_needs_a_snapshot() {
+    fn compacted_log_without_snapshot_is_rejected() {
         let mut restored = Restored::empty(Membership::new([NodeId::new(1).unwrap()]).unwrap());
-        assert_eq!(restored.check(), Ok(()));
+        assert_eq!(restored.validate(), Ok(()));
         let base = LogPosition::new(Term(1), LogIndex(1));
         restored.base.position = base;
         restored.hard_state.term = Term(1);
-        assert_eq!(restored.check(), Err(StartError::NoSnapshot { base }));
+        assert_eq!(restored.validate(), Err(StartError::NoSnapshot { base }));
     }
 
     fn entry(index: u64, term: u64) -> Entry {
@@ -215,15 +215,15 @@ mod tests {
 
     /// An operator sees only this message when a node does not start.
     #[test]
-    fn what_is_wrong_is_said() {
+    fn start_error_messages_name_the_problem() {
         let membership = Membership::new([NodeId::new(1).unwrap()]).unwrap();
         let sound = |entries: &[(u64, u64)]| Restored {
             hard_state: HardState { term: Term(2), voted_for: None },
             entries: entries.iter().map(|&(index, term)| entry(index, term)).collect(),
             ..Restored::empty(membership.clone())
         };
-        assert_eq!(sound(&[(1, 1), (2, 1), (3, 2)]).check(), Ok(()));
-        let said = |restored: Restored| restored.check().map_err(|error| error.to_string());
+        assert_eq!(sound(&[(1, 1), (2, 1), (3, 2)]).validate(), Ok(()));
+        let said = |restored: Restored| restored.validate().map_err(|error| error.to_string());
         let with_base = |index, snapshot: Option<u64>| {
             let mut restored = sound(&[(index + 1, 2)]);
             restored.base.position = LogPosition::new(Term(1), LogIndex(index));

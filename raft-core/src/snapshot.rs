@@ -42,7 +42,7 @@ impl LogBase {
     }
 
     /// Whether a snapshot with this base can come from a node in `term`.
-    pub(crate) fn is_sound(&self, term: Term) -> bool {
+    pub(crate) fn is_valid_in_term(&self, term: Term) -> bool {
         let Self { position, timestamp: _, membership: _, membership_index } = self;
         let possible = position.index > LogIndex(0) && position.index <= INDEX_MAX;
         possible && position.term <= term && *membership_index <= position.index
@@ -133,9 +133,9 @@ impl fmt::Display for SnapshotId {
 
 /// The newest snapshot and the one before it, which a peer may still be reading.
 #[derive(Clone, Debug, Default, Hash)]
-pub(crate) struct Held(Vec<Snapshot>);
+pub(crate) struct RetainedSnapshots(Vec<Snapshot>);
 
-impl Held {
+impl RetainedSnapshots {
     const MAX: usize = 2;
 
     pub(crate) fn new(snapshot: Option<Snapshot>) -> Self {
@@ -147,7 +147,7 @@ impl Held {
     }
 
     /// The last index of the newest snapshot, 0 if there is none.
-    pub(crate) fn index(&self) -> LogIndex {
+    pub(crate) fn newest_index(&self) -> LogIndex {
         self.newest().map_or(LogIndex(0), Snapshot::index)
     }
 
@@ -156,7 +156,7 @@ impl Held {
     }
 
     pub(crate) fn push(&mut self, snapshot: Snapshot) {
-        debug_assert!(snapshot.index() >= self.index());
+        debug_assert!(snapshot.index() >= self.newest_index());
         self.0.retain(|held| held.index() < snapshot.index());
         if self.0.len() == Self::MAX {
             self.0.remove(0);

@@ -265,7 +265,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn up_to_date_compares_the_term_first() {
+    fn log_position_orders_by_term_first() {
         let longer_but_older = LogPosition::new(Term(2), LogIndex(9));
         let shorter_but_newer = LogPosition::new(Term(3), LogIndex(4));
         assert!(shorter_but_newer > longer_but_older);
@@ -273,7 +273,7 @@ mod tests {
     }
 
     #[test]
-    fn time_saturates_at_both_ends() {
+    fn instant_arithmetic_saturates_at_both_ends() {
         let start = Instant::from_nanos(5);
         assert_eq!(start.since(Instant::from_nanos(9)), Duration::ZERO);
         assert_eq!(start.after(Duration::MAX), Instant::FAR_FUTURE);
@@ -281,7 +281,7 @@ mod tests {
     }
 
     #[test]
-    fn ids_are_parsed_as_they_are_shown() {
+    fn node_id_parses_display_form_and_rejects_garbage() {
         use alloc::string::ToString as _;
         let n7 = NodeId::new(7).unwrap();
         assert_eq!((n7.to_string().parse(), "7".parse()), (Ok(n7), Ok(n7)));

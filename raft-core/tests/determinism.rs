@@ -19,7 +19,7 @@ const EXPECTED: u64 = 10_688_793_919_208_883_847;
 const STEPS: usize = 10_000;
 
 #[test]
-fn same_inputs_same_outputs() {
+fn same_inputs_give_same_outputs() {
     let (mut digest, mut installs, mut committed, mut changes) = (Digest(0), 0, 0, 0);
     for seed in 1..=8 {
         let run = || {

@@ -4,6 +4,6 @@
 mod election_by_hand;
 
 #[test]
-fn election_by_hand_keeps_its_claims() {
+fn election_by_hand_example_passes_its_assertions() {
     election_by_hand::main().unwrap();
 }

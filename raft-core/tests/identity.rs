@@ -27,13 +27,13 @@ fn members(named: &[u64]) -> Membership {
 }
 
 /// Node 1, whose disk finishes every write at once.
-struct Subject {
+struct TestNode {
     node: Node,
     now: Instant,
     output: Output,
 }
 
-impl Subject {
+impl TestNode {
     fn start(restored: Restored, joined: bool) -> Self {
         let mut config = Config::new(id(1), 1);
         (config.directory, config.joined) = (DirectoryId::new(10), joined);
@@ -47,7 +47,7 @@ impl Subject {
     }
 
     /// The messages that the node sends to node 3.
-    fn settle(&mut self) -> Vec<Message> {
+    fn drain_messages(&mut self) -> Vec<Message> {
         self.node.poll(&mut self.output);
         while let Some(write) = self.output.write.take() {
             self.node.step(self.now, Input::Written(write.into_receipt()));
@@ -57,122 +57,123 @@ impl Subject {
     }
 
     /// Delivers a message with the number 3 in this term.
-    fn hear_in(&mut self, term: Term, origin: Origin, message: Message) -> Vec<Message> {
+    fn receive_in_term(&mut self, term: Term, origin: Origin, message: Message) -> Vec<Message> {
         let (group, from, to, incarnation) = (GroupId(0), id(3), id(1), Incarnation(0));
         self.node.receive(
             self.now,
             origin,
             Envelope { group, from, to, term, incarnation, message },
         );
-        self.settle()
+        self.drain_messages()
     }
 
-    fn hear(&mut self, origin: Origin, message: Message) -> Vec<Message> {
-        self.hear_in(self.node.role().1, origin, message)
+    fn receive(&mut self, origin: Origin, message: Message) -> Vec<Message> {
+        self.receive_in_term(self.node.role().1, origin, message)
     }
 
     /// Campaigns, and gets all votes that it asks for from this origin.
     fn campaign(&mut self, voter: Origin) -> RoleKind {
         self.now = self.now.after(Duration::from_secs(60));
         self.node.step(self.now, Input::Timer);
-        let mut sent = self.settle();
+        let mut sent = self.drain_messages();
         while let Some(&Message::RequestVote { ballot, .. }) = sent.first() {
-            sent = self.hear(voter, Message::RequestVoteReply { ballot, granted: true });
+            sent = self.receive(voter, Message::RequestVoteReply { ballot, granted: true });
         }
         self.node.role().0
     }
 
-    fn acknowledge(&mut self, origin: Origin, index: u64, round: u64) {
+    fn receive_ack(&mut self, origin: Origin, index: u64, round: u64) {
         let outcome =
             AppendOutcome::Accepted { durable: LogIndex(index), received: LogIndex(index) };
-        self.hear(origin, Message::AppendEntriesReply { round: Round(round), outcome });
+        self.receive(origin, Message::AppendEntriesReply { round: Round(round), outcome });
     }
 
     /// Whether a candidate in term 5, whose log ends at `last`, gets the vote.
-    fn grants(&mut self, candidate: Origin, last: LogPosition) -> bool {
+    fn grants_vote(&mut self, candidate: Origin, last: LogPosition) -> bool {
         let ballot = Ballot { kind: BallotKind::Vote, campaign: QuestionId { life: 3, number: 1 } };
-        let replies = self.hear_in(Term(5), candidate, Message::RequestVote { ballot, last });
+        let replies =
+            self.receive_in_term(Term(5), candidate, Message::RequestVote { ballot, last });
         replies.contains(&Message::RequestVoteReply { ballot, granted: true })
     }
 
     /// Whether the node appends an entry of this leader.
-    fn follows(&mut self, leader: Origin) -> bool {
+    fn accepts_append(&mut self, leader: Origin) -> bool {
         let prev = self.node.status().last;
         let (index, term) = (prev.index.next(), Term(5));
         let entry = Entry { index, term, timestamp: Timestamp(0), payload: Payload::Noop };
         let (entries, commit, round) = (Entries::from(vec![entry]), LogIndex(0), Round(1));
-        self.hear_in(term, leader, Message::AppendEntries { prev, entries, commit, round });
+        self.receive_in_term(term, leader, Message::AppendEntries { prev, entries, commit, round });
         self.node.status().last > prev
     }
 }
 
 #[test]
-fn vote_from_another_directory_elects_nobody() {
-    let mut subject = Subject::new(&[1, 2, 3]);
+fn vote_from_another_directory_is_not_counted() {
+    let mut subject = TestNode::new(&[1, 2, 3]);
     assert_eq!(subject.campaign(OTHER), RoleKind::PreCandidate);
     assert_eq!(subject.campaign(MEMBER), RoleKind::Leader);
 }
 
 #[test]
 fn acknowledgement_from_another_directory_commits_nothing() {
-    let mut leader = Subject::new(&[1, 2, 3]);
+    let mut leader = TestNode::new(&[1, 2, 3]);
     leader.campaign(MEMBER);
-    leader.acknowledge(OTHER, 1, 1);
+    leader.receive_ack(OTHER, 1, 1);
     assert_eq!(leader.node.status().commit, LogIndex(0));
-    leader.acknowledge(MEMBER, 1, 1);
+    leader.receive_ack(MEMBER, 1, 1);
     assert_eq!(leader.node.status().commit, LogIndex(1));
 }
 
 #[test]
 fn read_is_not_confirmed_by_another_directory() {
-    let mut leader = Subject::new(&[1, 2, 3]);
+    let mut leader = TestNode::new(&[1, 2, 3]);
     leader.campaign(MEMBER);
-    leader.acknowledge(MEMBER, 1, 1);
+    leader.receive_ack(MEMBER, 1, 1);
     let request = Message::ReadIndex { ticket: QuestionId { life: 3, number: 1 }, lease: false };
-    assert_eq!(leader.hear(OTHER, request.clone()), []);
+    assert_eq!(leader.receive(OTHER, request.clone()), []);
     assert!(matches!(
-        leader.hear(MEMBER, request)[..],
+        leader.receive(MEMBER, request)[..],
         [Message::ReadIndexReply { index: Some(_), .. }]
     ));
     leader.node.read(leader.now, Consistency::Linearizable).expect("it leads");
-    leader.settle();
-    leader.acknowledge(OTHER, 1, 2);
+    leader.drain_messages();
+    leader.receive_ack(OTHER, 1, 2);
     assert!(leader.output.reads.is_empty());
-    leader.acknowledge(MEMBER, 1, 2);
+    leader.receive_ack(MEMBER, 1, 2);
     assert_eq!(leader.output.reads.len(), 1);
 }
 
 #[test]
-fn acknowledgement_is_forgotten_when_its_sender_turns_out_to_be_another_directory() {
+fn directory_mismatch_resets_match_index() {
     for is_named_later in [false, true] {
-        let mut leader = Subject::new(&[1, 2]);
+        let mut leader = TestNode::new(&[1, 2]);
         leader.campaign(OTHER);
-        leader.acknowledge(OTHER, 1, 1);
-        let matched = |leader: &Subject| leader.node.status().peers[1].match_index;
+        leader.receive_ack(OTHER, 1, 1);
+        let matched = |leader: &TestNode| leader.node.status().peers[1].match_index;
         assert_eq!(matched(&leader), LogIndex(1), "no directory is named");
         if is_named_later {
             let named = members(&[1, 2, 3]);
             leader.node.change_membership(leader.now, Timestamp(0), &named, None).expect("it may");
         } else {
-            leader.acknowledge(MEMBER, 0, 1);
+            leader.receive_ack(MEMBER, 0, 1);
         }
         assert_eq!(matched(&leader), LogIndex(0));
     }
 }
 
 #[test]
-fn vote_goes_to_one_directory_also_across_a_restart() {
-    let mut voter = Subject::new(&[1, 2, 3]);
-    let grants = [OTHER, MEMBER, OTHER].map(|it| voter.grants(it, LogPosition::ZERO));
+fn vote_is_bound_to_one_directory_across_restart() {
+    let mut voter = TestNode::new(&[1, 2, 3]);
+    let grants = [OTHER, MEMBER, OTHER].map(|it| voter.grants_vote(it, LogPosition::ZERO));
     assert_eq!(grants, [true, false, true]);
     let mut restored = Restored::empty(members(&[1, 2, 3]));
     (restored.hard_state.term, restored.hard_state.voted_for) = (Term(5), Some(id(3)));
-    assert!(!Subject::start(restored, false).grants(MEMBER, LogPosition::ZERO));
+    assert!(!TestNode::start(restored, false).grants_vote(MEMBER, LogPosition::ZERO));
 }
 
 #[test]
-fn leader_is_followed_only_if_it_is_of_this_cluster() {
-    let follows = |leader| Subject::new(&[1, 2, 3]).follows(leader);
+fn leader_of_other_cluster_is_ignored() {
+    let follows = |leader| TestNode::new(&[1, 2, 3]).accepts_append(leader);
     assert!(follows(OTHER), "it may have replaced the member");
     assert!(follows(Origin::new(MEMBER.directory, None)), "it may not know of the commit");
     assert!(!follows(Origin::new(OTHER.directory, None)));
@@ -180,22 +181,23 @@ fn leader_is_followed_only_if_it_is_of_this_cluster() {
 }
 
 #[test]
-fn empty_node_keeps_the_cluster_id_of_its_first_leader() {
+fn empty_node_adopts_cluster_id_of_first_leader() {
     let mut empty =
-        Subject::start(Restored::empty(Membership::new([2, 3].map(id)).expect("two")), true);
+        TestNode::start(Restored::empty(Membership::new([2, 3].map(id)).expect("two")), true);
     assert_eq!(empty.node.cluster_id(), None);
-    assert!(empty.follows(MEMBER));
-    assert!(!empty.follows(Origin::new(MEMBER.directory, DirectoryId::new(77))));
+    assert!(empty.accepts_append(MEMBER));
+    assert!(!empty.accepts_append(Origin::new(MEMBER.directory, DirectoryId::new(77))));
     assert_eq!(empty.node.cluster_id(), CLUSTER);
 }
 
 /// The node has joined, and its disk has lost the entry that names its directory.
 #[test]
-fn limping_newcomer_votes_for_a_complete_log_that_names_directories() {
+fn degraded_joiner_vote_needs_full_log_and_cluster_id() {
     let lost = LogPosition::new(Term(2), LogIndex(9));
     let grants = |candidate, last| {
         let others = Membership::new([2, 3].map(id)).expect("two");
-        Subject::start(Restored { lost, ..Restored::empty(others) }, true).grants(candidate, last)
+        TestNode::start(Restored { lost, ..Restored::empty(others) }, true)
+            .grants_vote(candidate, last)
     };
     assert!(grants(MEMBER, lost));
     assert!(!grants(MEMBER, LogPosition::new(Term(2), LogIndex(8))));

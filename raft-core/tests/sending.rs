@@ -30,7 +30,7 @@ struct Cluster {
 
 impl Cluster {
     /// Starts three nodes; returns them, the leader and its followers.
-    fn started() -> (Self, NodeId, [NodeId; 2]) {
+    fn start_with_leader() -> (Self, NodeId, [NodeId; 2]) {
         let members = Membership::new([1, 2, 3].map(n)).expect("voters");
         let now = Instant::default();
         let node = |id: u64| {
@@ -47,7 +47,7 @@ impl Cluster {
             sent: BTreeMap::new(),
             events: Vec::new(),
         };
-        cluster.run(Duration::from_secs(2));
+        cluster.run_for(Duration::from_secs(2));
         let leader = cluster.leader();
         let mut others = cluster.nodes.keys().copied().filter(|&id| id != leader);
         let followers = std::array::from_fn(|_| others.next().expect("two follow"));
@@ -59,7 +59,7 @@ impl Cluster {
         *self.nodes.iter().find(leads).expect("somebody leads").0
     }
 
-    fn last(&self, id: NodeId) -> LogIndex {
+    fn last_index(&self, id: NodeId) -> LogIndex {
         self.nodes[&id].status().last.index
     }
 
@@ -68,30 +68,30 @@ impl Cluster {
         let commands = (0..commands).map(|_| Bytes::from(vec![0; bytes])).collect();
         let node = self.nodes.get_mut(&leader).expect("it is there");
         node.propose(self.now, Timestamp(0), commands).expect("it leads, and has room");
-        self.settle();
+        self.run_until_idle();
     }
 
-    fn run(&mut self, time: Duration) {
+    fn run_for(&mut self, time: Duration) {
         let end = self.now.after(time);
         while self.now < end {
             self.now = self.now.after(MILLISECOND);
             let arrived = self.wire.partition_point(|(at, _)| *at <= self.now);
             for (_, envelope) in self.wire.drain(..arrived).collect::<Vec<_>>() {
-                self.input(envelope.to, Input::Message(envelope));
+                self.step_node(envelope.to, Input::Message(envelope));
             }
             let is_due = |(_, node): &(&NodeId, &Node)| node.deadline() <= self.now;
             let due: Vec<NodeId> = self.nodes.iter().filter(is_due).map(|(id, _)| *id).collect();
-            due.into_iter().for_each(|id| self.input(id, Input::Timer));
-            self.settle();
+            due.into_iter().for_each(|id| self.step_node(id, Input::Timer));
+            self.run_until_idle();
         }
     }
 
-    fn input(&mut self, id: NodeId, input: Input) {
+    fn step_node(&mut self, id: NodeId, input: Input) {
         self.nodes.get_mut(&id).expect("it is there").step(self.now, input);
     }
 
     /// Delivers messages until no node has any to send.
-    fn settle(&mut self) {
+    fn run_until_idle(&mut self) {
         for _ in 0..1_000 {
             let mut mail = Vec::new();
             for node in self.nodes.values_mut() {
@@ -110,15 +110,15 @@ impl Cluster {
             if mail.is_empty() {
                 return;
             }
-            mail.into_iter().for_each(|envelope| self.carry(envelope));
+            mail.into_iter().for_each(|envelope| self.transmit(envelope));
         }
         panic!("they never come to rest");
     }
 
-    fn carry(&mut self, envelope: Envelope) {
+    fn transmit(&mut self, envelope: Envelope) {
         let to = envelope.to;
         let Message::AppendEntries { entries, round, .. } = &envelope.message else {
-            return self.input(to, Input::Message(envelope));
+            return self.step_node(to, Input::Message(envelope));
         };
         let is_command = |entry: &&Entry| matches!(entry.payload, Payload::Command(_));
         let bytes: u64 = entries.iter().filter(is_command).map(Entry::size_bytes).sum();
@@ -127,13 +127,13 @@ impl Cluster {
             return;
         }
         let Some((_, pace)) = self.slow.filter(|(slow, _)| *slow == to) else {
-            return self.input(to, Input::Message(envelope));
+            return self.step_node(to, Input::Message(envelope));
         };
         let round = (envelope.term, *round);
         let begins_round = round > self.round;
         self.round = self.round.max(round);
         if begins_round && entries.is_empty() {
-            return self.input(to, Input::Message(envelope));
+            return self.step_node(to, Input::Message(envelope));
         }
         let free_at = self.wire.back().map_or(self.now, |(at, _)| self.now.max(*at));
         let takes = MILLISECOND * u32::try_from(bytes / pace).expect("not for ever");
@@ -142,14 +142,14 @@ impl Cluster {
 }
 
 #[test]
-fn a_slow_link_carries_each_entry_once() {
-    let (mut cluster, leader, [slow, _]) = Cluster::started();
+fn slow_link_carries_each_entry_once() {
+    let (mut cluster, leader, [slow, _]) = Cluster::start_with_leader();
     cluster.slow = Some((slow, 125)); // 1 Mbit/s
     for (commands, bytes) in [(20, 50_000), (1, 1_000_000), (5_000, 100)] {
         cluster.sent.clear();
         cluster.propose(commands, bytes);
-        cluster.run(Duration::from_secs(12));
-        assert_eq!(cluster.last(slow), cluster.last(leader));
+        cluster.run_for(Duration::from_secs(12));
+        assert_eq!(cluster.last_index(slow), cluster.last_index(leader));
         let all = commands * (bytes as u64 + ENTRY_OVERHEAD_BYTES);
         assert_eq!(cluster.sent[&slow], all, "{commands} commands of {bytes} bytes");
     }
@@ -157,8 +157,8 @@ fn a_slow_link_carries_each_entry_once() {
 }
 
 #[test]
-fn a_new_leader_does_not_repeat_what_it_begins_with() {
-    let (mut cluster, leader, [next, slow]) = Cluster::started();
+fn new_leader_does_not_resend_inflight_probe_entries() {
+    let (mut cluster, leader, [next, slow]) = Cluster::start_with_leader();
     cluster.slow = Some((slow, 125));
     cluster.full = vec![slow];
     cluster.propose(20, 50_000);
@@ -166,10 +166,10 @@ fn a_new_leader_does_not_repeat_what_it_begins_with() {
     cluster.sent.clear();
     let node = cluster.nodes.get_mut(&leader).expect("it is there");
     node.transfer_leadership(cluster.now, Some(next)).expect("it has everything");
-    cluster.settle();
-    cluster.run(Duration::from_secs(12));
+    cluster.run_until_idle();
+    cluster.run_for(Duration::from_secs(12));
     assert_eq!(cluster.leader(), next);
-    assert_eq!(cluster.last(slow), cluster.last(next));
+    assert_eq!(cluster.last_index(slow), cluster.last_index(next));
     assert!(
         cluster.sent[&slow] < 1_100_000,
         "{} bytes, in place of a million",
@@ -178,29 +178,29 @@ fn a_new_leader_does_not_repeat_what_it_begins_with() {
 }
 
 #[test]
-fn a_follower_without_room_is_left_in_peace_and_gets_all_when_it_has_some() {
-    let (mut cluster, leader, followers) = Cluster::started();
+fn follower_with_full_disk_is_throttled_then_catches_up() {
+    let (mut cluster, leader, followers) = Cluster::start_with_leader();
     cluster.full = followers.to_vec();
     cluster.propose(20, 1_000_000);
-    cluster.run(Duration::from_secs(2));
+    cluster.run_for(Duration::from_secs(2));
     cluster.sent.clear();
-    cluster.run(Duration::from_secs(60));
+    cluster.run_for(Duration::from_secs(60));
     for id in followers {
         let pace = cluster.sent[&id] / 60;
         assert!(pace < 1_500_000, "{pace} bytes a second, of entries of a million");
     }
     cluster.full.clear();
-    cluster.run(Duration::from_secs(1));
-    assert_eq!(followers.map(|id| cluster.last(id)), [cluster.last(leader); 2]);
+    cluster.run_for(Duration::from_secs(1));
+    assert_eq!(followers.map(|id| cluster.last_index(id)), [cluster.last_index(leader); 2]);
 }
 
 /// Some disks lose synced data, and operators restore old copies of directories. At a start, a node
 /// cannot distinguish that from a write that was never finished.
 #[test]
-fn a_follower_that_was_set_back_is_noticed_and_filled_up() {
-    let (mut cluster, leader, [follower, _]) = Cluster::started();
+fn rolled_back_follower_is_detected_and_catches_up() {
+    let (mut cluster, leader, [follower, _]) = Cluster::start_with_leader();
     cluster.propose(10, 1);
-    cluster.run(Duration::from_millis(100));
+    cluster.run_for(Duration::from_millis(100));
     let node = &cluster.nodes[&follower];
     let status = node.status();
     let mut restored = Restored::empty(status.membership.clone());
@@ -208,15 +208,15 @@ fn a_follower_that_was_set_back_is_noticed_and_filled_up() {
     restored.entries = (1..=5).map_while(|index| node.entry(LogIndex(index)).cloned()).collect();
     let node = Node::new(Config::new(follower, 99), restored, cluster.now).expect("sound");
     cluster.nodes.insert(follower, node);
-    cluster.run(Duration::from_millis(200));
-    assert_eq!(cluster.last(follower), cluster.last(leader));
+    cluster.run_for(Duration::from_millis(200));
+    assert_eq!(cluster.last_index(follower), cluster.last_index(leader));
     let acknowledged = status.last.index;
     let told = Event::PeerLostEntries { peer: follower, acknowledged };
     assert_eq!(cluster.events.iter().filter(|event| **event == told).count(), 1);
 }
 
 #[test]
-fn a_follower_without_room_for_a_snapshot_asks_for_it_less_and_less() {
+fn follower_with_full_disk_backs_off_snapshot_requests() {
     let (leader, follower) = (n(1), n(2));
     let members = Membership::new([leader, follower]).expect("voters");
     let (mut now, restored) = (Instant::default(), Restored::empty(members.clone()));

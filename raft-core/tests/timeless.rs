@@ -26,7 +26,7 @@ fn fingerprint(node: &Node) -> u64 {
     hasher.finish()
 }
 
-fn forgetful(node: &Node, passed: Option<Alarm>) -> Node {
+fn time_normalized(node: &Node, passed: Option<Alarm>) -> Node {
     let mut node = node.clone();
     node.forget_time(passed);
     node
@@ -36,7 +36,7 @@ const DAY: Duration = Duration::from_secs(86_400);
 
 /// The moments lie all in the past of [`Alarm::ORIGIN`], or all in its future.
 #[test]
-fn twins_of_other_times_are_the_same_once_they_forget_the_time() {
+fn time_shifted_nodes_are_equal_after_forget_time() {
     for (start, is_past) in [(Instant::default(), true), (Alarm::ORIGIN.after(DAY), false)] {
         let rings = |at| ALARMS.iter().any(|alarm| alarm.rings_at() == at);
         for seed in 1..=4 {
@@ -52,7 +52,7 @@ fn twins_of_other_times_are_the_same_once_they_forget_the_time() {
                 for (node, other) in cluster.nodes.values().zip(twin.nodes.values()) {
                     let context = format!("seed {seed}, step {step}, {node:?}");
                     assert_ne!(fingerprint(node), fingerprint(other), "{context}");
-                    let [node, other] = [node, other].map(|node| forgetful(node, None));
+                    let [node, other] = [node, other].map(|node| time_normalized(node, None));
                     assert_eq!(fingerprint(&node), fingerprint(&other), "{context}\n{other:?}");
                     let due = node.deadline();
                     let never = due == Instant::FAR_FUTURE;
@@ -66,7 +66,7 @@ fn twins_of_other_times_are_the_same_once_they_forget_the_time() {
 
 /// Alarms ring one after the other, far from the first and the last moment.
 #[test]
-fn each_alarm_rings_at_a_moment_of_its_own() {
+fn alarms_fire_at_distinct_ascending_instants() {
     let mut before = Alarm::ORIGIN;
     for alarm in ALARMS {
         assert!(alarm.rings_at() > before, "{alarm:?}");
@@ -79,16 +79,16 @@ fn each_alarm_rings_at_a_moment_of_its_own() {
 
 /// An alarm that has rung is over: the next one is later.
 #[test]
-fn what_has_passed_when_an_alarm_rings_is_over() {
+fn fired_alarm_expires_all_earlier_deadlines() {
     let nodes = (1..=40).flat_map(|seed| {
         let mut cluster = Cluster::new(seed, Alarm::ORIGIN, None);
         (0..500).for_each(|_| cluster.step());
         cluster.nodes.into_values()
     });
     for node in nodes {
-        let node = forgetful(&node, None);
+        let node = time_normalized(&node, None);
         for alarm in ALARMS {
-            let later = forgetful(&node, Some(alarm));
+            let later = time_normalized(&node, Some(alarm));
             assert!(later.deadline() == Alarm::ORIGIN || later.deadline() > alarm.rings_at());
             // A follower whose disk hangs no longer waits for its election.
             let hangs = alarm >= Alarm::Disk && node.status().durable < node.status().last.index;
@@ -101,7 +101,7 @@ fn what_has_passed_when_an_alarm_rings_is_over() {
 
 /// The nodes differ only in their logs, or only in the messages that wait to be sent.
 #[test]
-fn entries_and_messages_are_in_a_fingerprint() {
+fn fingerprint_covers_entries_and_queued_messages() {
     let mut cluster = Cluster::new(1, Instant::default(), None);
     while cluster.leader().is_none() {
         cluster.step();

@@ -36,12 +36,12 @@ type Lookup = Pin<Box<dyn Future<Output = io::Result<Vec<SocketAddr>>> + Send>>;
 pub struct Resolver {
     look_up: Arc<dyn Fn(String) -> Lookup + Send + Sync>,
     patience: Duration,
-    names: Arc<Mutex<BTreeMap<String, Name>>>,
+    names: Arc<Mutex<BTreeMap<String, CacheEntry>>>,
 }
 
 /// The cache entry of one name.
 #[derive(Debug, Default)]
-struct Name {
+struct CacheEntry {
     addresses: Vec<SocketAddr>,
     /// When the last look-up began, and a token that is cancelled at its end.
     lookup: Option<(Instant, CancellationToken)>,
@@ -49,13 +49,13 @@ struct Name {
     trouble: Option<String>,
 }
 
-impl Name {
-    fn running(&self) -> Option<(Instant, CancellationToken)> {
+impl CacheEntry {
+    fn pending_lookup(&self) -> Option<(Instant, CancellationToken)> {
         self.lookup.clone().filter(|(_, ended)| !ended.is_cancelled())
     }
 
     /// Logs each change once.
-    fn report(&mut self, host: &str, trouble: Option<String>) {
+    fn log_change(&mut self, host: &str, trouble: Option<String>) {
         match &trouble {
             _ if trouble == self.trouble => {}
             None => tracing::info!("DNS resolves {host} again"),
@@ -96,15 +96,15 @@ impl Resolver {
             return Ok(vec![SocketAddr::new(ip, 0)]);
         }
         if let Some((begun, ended)) = self.refresh(host) {
-            let _ = match self.knows(host) {
+            let _ = match self.is_cached(host) {
                 true => timeout_at(begun + GRACE, ended.cancelled()).await,
                 false => timeout(self.patience, ended.cancelled()).await,
             };
         }
         let known = self.names().get(host).map(|name| name.addresses.clone());
-        known
-            .filter(|addresses| !addresses.is_empty())
-            .ok_or_else(|| io::Error::other(self.trouble(host).unwrap_or_else(|| slow(host))))
+        known.filter(|addresses| !addresses.is_empty()).ok_or_else(|| {
+            io::Error::other(self.trouble(host).unwrap_or_else(|| slow_dns_message(host)))
+        })
     }
 
     /// Waits for the first address of a host. Call this before a timeout for connecting begins, so
@@ -113,7 +113,7 @@ impl Resolver {
     /// # Errors
     /// No look-up of this name has succeeded yet.
     pub async fn prefetch(&self, host: &str) -> io::Result<()> {
-        if self.knows(host) { Ok(()) } else { self.resolve(host).await.map(drop) }
+        if self.is_cached(host) { Ok(()) } else { self.resolve(host).await.map(drop) }
     }
 
     /// The last DNS error of a host: its last look-up has failed or was slow, so its addresses may
@@ -124,11 +124,11 @@ impl Resolver {
         self.names().get(host)?.trouble.clone()
     }
 
-    fn knows(&self, host: &str) -> bool {
+    fn is_cached(&self, host: &str) -> bool {
         self.names().get(host).is_some_and(|name| !name.addresses.is_empty())
     }
 
-    fn names(&self) -> MutexGuard<'_, BTreeMap<String, Name>> {
+    fn names(&self) -> MutexGuard<'_, BTreeMap<String, CacheEntry>> {
         // Each statement leaves the names consistent, so a poisoned lock is harmless.
         self.names.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -137,13 +137,13 @@ impl Resolver {
     fn refresh(&self, host: &str) -> Option<(Instant, CancellationToken)> {
         let mut names = self.names();
         if names.len() >= NAMES_MAX && !names.contains_key(host) {
-            names.retain(|_, name| name.running().is_some());
+            names.retain(|_, name| name.pending_lookup().is_some());
         }
         let name = names.entry(host.to_owned()).or_default();
         if !name.addresses.is_empty() && name.ended_at.is_some_and(|at| at.elapsed() < FRESH) {
             return None;
         }
-        name.running().or_else(|| {
+        name.pending_lookup().or_else(|| {
             let ended = CancellationToken::new();
             let (this, host, guard) = (self.clone(), host.to_owned(), ended.clone().drop_guard());
             tokio::spawn(async move {
@@ -160,9 +160,9 @@ impl Resolver {
             Ok(found) => (found, None),
             Err(_) => {
                 if let Some(name) = self.names().get_mut(host).filter(|it| it.trouble.is_none()) {
-                    name.report(host, Some(slow(host)));
+                    name.log_change(host, Some(slow_dns_message(host)));
                 }
-                (lookup.await, Some(slow(host)))
+                (lookup.await, Some(slow_dns_message(host)))
             }
         };
         let mut names = self.names();
@@ -176,11 +176,11 @@ impl Resolver {
             }
             Err(error) => Some(format!("DNS cannot resolve {host}: {error}")),
         };
-        name.report(host, trouble);
+        name.log_change(host, trouble);
     }
 }
 
-fn slow(host: &str) -> String {
+fn slow_dns_message(host: &str) -> String {
     format!("DNS is slow to resolve {host}")
 }
 
@@ -216,38 +216,39 @@ mod tests {
     const SECOND: Duration = Duration::from_secs(1);
 
     /// A resolver whose look-ups take these seconds and end with 10.0.0.x or fail, and their count.
-    fn scripted(script: &'static [(u32, Option<u8>)]) -> (Resolver, Arc<AtomicUsize>) {
+    fn scripted_resolver(script: &'static [(u32, Option<u8>)]) -> (Resolver, Arc<AtomicUsize>) {
         let count = Arc::new(AtomicUsize::new(0));
         let counted = Arc::clone(&count);
         let look_up = move |_| {
             let (seconds, found) = script[counted.fetch_add(1, Ordering::Relaxed)];
             async move {
                 sleep(seconds * SECOND).await;
-                found.map(at).ok_or_else(|| io::Error::other("no such name"))
+                found.map(addresses).ok_or_else(|| io::Error::other("no such name"))
             }
         };
         (Resolver::with_lookup(SECOND, look_up), count)
     }
 
-    fn at(last: u8) -> Vec<SocketAddr> {
+    fn addresses(last: u8) -> Vec<SocketAddr> {
         vec![([10, 0, 0, last], 0).into()]
     }
 
     #[tokio::test(start_paused = true)]
-    async fn lookup_slower_than_its_callers_runs_once_and_its_answer_is_used() {
-        let (resolver, count) = scripted(&[(5, Some(1))]);
+    async fn slow_lookup_runs_once_and_serves_later_callers() {
+        let (resolver, count) = scripted_resolver(&[(5, Some(1))]);
         for _ in 0..4 {
             let error = resolver.prefetch("a").await.unwrap_err();
             assert_eq!(error.to_string(), "DNS is slow to resolve a");
         }
         sleep(SECOND / 2).await;
-        assert_eq!(resolver.resolve("a").await.unwrap(), at(1));
+        assert_eq!(resolver.resolve("a").await.unwrap(), addresses(1));
         assert_eq!(count.load(Ordering::Relaxed), 1);
     }
 
     #[tokio::test(start_paused = true)]
-    async fn address_stays_while_dns_fails_and_follows_a_change() {
-        let (resolver, _) = scripted(&[(0, Some(1)), (0, None), (5, Some(2)), (0, Some(3))]);
+    async fn resolver_serves_stale_address_until_dns_recovers() {
+        let (resolver, _) =
+            scripted_resolver(&[(0, Some(1)), (0, None), (5, Some(2)), (0, Some(3))]);
         let failed = Some("DNS cannot resolve a: no such name");
         for (pause, address, trouble) in [
             (0, 1, None),
@@ -258,7 +259,7 @@ mod tests {
         ] {
             sleep(pause * SECOND).await;
             let begun = Instant::now();
-            assert_eq!(resolver.resolve("a").await.unwrap(), at(address));
+            assert_eq!(resolver.resolve("a").await.unwrap(), addresses(address));
             assert_eq!(resolver.trouble("a").as_deref(), trouble);
             assert!(begun.elapsed() < 2 * GRACE);
         }
@@ -266,8 +267,8 @@ mod tests {
 
     #[tokio::test]
     async fn ip_address_needs_no_lookup() {
-        let (resolver, _) = scripted(&[]);
-        assert_eq!(resolver.resolve("10.0.0.1").await.unwrap(), at(1));
+        let (resolver, _) = scripted_resolver(&[]);
+        assert_eq!(resolver.resolve("10.0.0.1").await.unwrap(), addresses(1));
         assert!(resolver.resolve("[::1]").await.unwrap()[0].ip().is_loopback());
     }
 }

@@ -69,22 +69,28 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
 
     let time = Duration::from_secs(seconds);
     println!("{clients} clients, one request at a time each, {seconds} s each line");
-    report("writes at the leader", measure(&nodes[..1], clients, time, write).await);
-    report("writes at the followers", measure(&nodes[1..], clients, time, write).await);
-    report("linearizable reads at the leader", measure(&nodes[..1], clients, time, read).await);
-    report("linearizable reads at the followers", measure(&nodes[1..], clients, time, read).await);
+    report("writes at the leader", measure(&nodes[..1], clients, time, write_once).await);
+    report("writes at the followers", measure(&nodes[1..], clients, time, write_once).await);
+    report(
+        "linearizable reads at the leader",
+        measure(&nodes[..1], clients, time, read_once).await,
+    );
+    report(
+        "linearizable reads at the followers",
+        measure(&nodes[1..], clients, time, read_once).await,
+    );
     for node in nodes {
         node.shutdown().await;
     }
     Ok(())
 }
 
-async fn write(node: RaftHandle<Counter>) {
+async fn write_once(node: RaftHandle<Counter>) {
     let command = Bytes::from_static(&[7; 64]);
     node.propose(command).await.expect("nothing is broken");
 }
 
-async fn read(node: RaftHandle<Counter>) {
+async fn read_once(node: RaftHandle<Counter>) {
     let read = node.read(Consistency::Linearizable).await;
     drop(read.expect("nothing is broken"));
 }

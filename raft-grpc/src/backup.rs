@@ -63,10 +63,10 @@ pub fn restore_backup(
     let (position, membership_index) = (LogPosition::new(position.term, index), index);
     let base = LogBase { position, timestamp, membership, membership_index };
     if raft_env::is_simulated() {
-        return write(wal, base, snapshot); // A simulated disk is one directory, without a name.
+        return write_initial_log(wal, base, snapshot); // A simulated disk is one directory, without a name.
     }
-    refuse_if_used(dir).map_err(StartError::Backup)?;
-    let incomplete = incomplete(dir);
+    check_dir_unused(dir).map_err(StartError::Backup)?;
+    let incomplete = staging_dir(dir);
     match fs::remove_dir_all(&incomplete) {
         Err(error) if error.kind() != ErrorKind::NotFound => {
             return Err(StartError::Backup(error));
@@ -74,13 +74,13 @@ pub fn restore_backup(
         _ => {}
     }
     wal.dir.clone_from(&incomplete);
-    write(wal, base, snapshot)?;
+    write_initial_log(wal, base, snapshot)?;
     fs::rename(&incomplete, dir).and_then(|()| sync_parent(dir)).map_err(StartError::Backup)
 }
 
-fn refuse_if_used(dir: &Path) -> io::Result<()> {
+fn check_dir_unused(dir: &Path) -> io::Result<()> {
     // First: a new file system may have a directory `lost+found`, which is no data.
-    if is_mounted(dir) {
+    if is_mount_point(dir) {
         let why = format!("{} is a mount point: choose a directory below it", dir.display());
         return Err(io::Error::new(ErrorKind::InvalidInput, why));
     }
@@ -98,19 +98,19 @@ fn refuse_if_used(dir: &Path) -> io::Result<()> {
 
 /// Whether the directory is a mount point: such a directory cannot be replaced by a rename.
 #[cfg(unix)]
-fn is_mounted(dir: &Path) -> bool {
+fn is_mount_point(dir: &Path) -> bool {
     use std::os::unix::fs::MetadataExt as _;
     let device = |dir: &Path| fs::metadata(dir).map(|found| found.dev()).ok();
     device(dir).is_some_and(|of_dir| device(&dir.join("..")) != Some(of_dir))
 }
 
 #[cfg(not(unix))]
-fn is_mounted(_: &Path) -> bool {
+fn is_mount_point(_: &Path) -> bool {
     false
 }
 
 /// The temporary directory. It is beside `dir`, so that it can be renamed to it.
-fn incomplete(dir: &Path) -> PathBuf {
+fn staging_dir(dir: &Path) -> PathBuf {
     let mut name = dir.file_name().unwrap_or_default().to_owned();
     name.push(".");
     name.push(INCOMPLETE);
@@ -118,7 +118,11 @@ fn incomplete(dir: &Path) -> PathBuf {
 }
 
 /// Writes a log that begins with this snapshot.
-fn write(config: WalConfig, base: LogBase, snapshot: &mut dyn io::Read) -> Result<(), StartError> {
+fn write_initial_log(
+    config: WalConfig,
+    base: LogBase,
+    snapshot: &mut dyn io::Read,
+) -> Result<(), StartError> {
     let failed = |error| StartError::Backup(io::Error::other(error));
     let (term, name) = (base.position.term, config.cluster.clone());
     let (done, completions) = mpsc::channel();
@@ -126,7 +130,7 @@ fn write(config: WalConfig, base: LogBase, snapshot: &mut dyn io::Read) -> Resul
     let mut writer = opened.wal.snapshots().create(base).map_err(failed)?;
     io::copy(snapshot, &mut writer).map_err(StartError::Backup)?;
     writer.update_base(|base, digest| {
-        base.membership = base.membership.named(Some(cluster_id(&name, base, digest)), []);
+        base.membership = base.membership.named(Some(derive_cluster_id(&name, base, digest)), []);
     });
     let snapshot = writer.finish().map_err(failed)?;
     // The new cluster has no votes yet; its terms continue after those of the old one.
@@ -141,7 +145,7 @@ fn write(config: WalConfig, base: LogBase, snapshot: &mut dyn io::Read) -> Resul
 
 /// The id of a restored cluster. Nodes that are restored alike agree on it, also if different
 /// releases restore them: never change this.
-fn cluster_id(name: &str, base: &LogBase, digest: u128) -> DirectoryId {
+fn derive_cluster_id(name: &str, base: &LogBase, digest: u128) -> DirectoryId {
     let numbers = [name.len() as u64, base.position.term.0, base.position.index.0];
     let numbers = numbers.into_iter().chain(base.membership.nodes().map(raft_core::NodeId::get));
     let mut bytes: Vec<u8> = numbers.flat_map(u64::to_le_bytes).collect();
@@ -167,9 +171,9 @@ mod tests {
 
     /// Concatenates all commands; the response is the index of the entry.
     #[derive(Default)]
-    struct Words(Vec<u8>);
+    struct Concatenator(Vec<u8>);
 
-    impl StateMachine for Words {
+    impl StateMachine for Concatenator {
         fn apply(&mut self, entry: &AppliedEntry) -> Bytes {
             self.0.extend_from_slice(&entry.command);
             entry.position.index.0.to_string().into()
@@ -189,13 +193,13 @@ mod tests {
     const POSITION: LogPosition = LogPosition { term: Term(7), index: LogIndex(1000) };
 
     #[tokio::test]
-    async fn a_new_cluster_goes_on_from_the_state_of_an_old_one() {
+    async fn restored_cluster_starts_with_state_of_backup() {
         let dir = tempfile::tempdir().unwrap();
         let from_backup = |config: &mut NodeConfig| {
             let (position, words) = (POSITION, &mut &b"before, "[..]);
             restore_backup(config, position, Timestamp(5), words).unwrap();
         };
-        let machine = |_| Words::default();
+        let machine = |_| Concatenator::default();
         let mut cluster =
             LocalCluster::start_with(dir.path(), 3, machine, from_backup).await.unwrap();
         let [first, second] = [1, 2].map(|id| NodeId::new(id).unwrap());
@@ -208,14 +212,14 @@ mod tests {
             }
             // A restart must find the same state.
             cluster.stop(second).await.unwrap();
-            cluster.restart(second, Words::default()).await.unwrap();
+            cluster.restart(second, Concatenator::default()).await.unwrap();
             cluster.leader(Duration::from_secs(30)).await.unwrap();
         }
         cluster.shutdown().await.unwrap();
     }
 
     #[test]
-    fn nothing_that_is_there_is_touched_and_nothing_half_done_stays() {
+    fn restore_backup_is_atomic_and_never_overwrites() {
         let dir = tempfile::tempdir().unwrap();
         let data = dir.path().join("1");
         let id = NodeId::new(1).unwrap();
@@ -226,13 +230,13 @@ mod tests {
         };
         assert!(matches!(restore(LogPosition::ZERO, &mut io::empty()), Err(StartError::Backup(_))));
 
-        struct Breaks;
-        impl io::Read for Breaks {
+        struct FailingReader;
+        impl io::Read for FailingReader {
             fn read(&mut self, _: &mut [u8]) -> io::Result<usize> {
                 Err(ErrorKind::UnexpectedEof.into())
             }
         }
-        assert!(restore(POSITION, &mut Breaks).is_err());
+        assert!(restore(POSITION, &mut FailingReader).is_err());
         assert!(!data.exists());
         // The remains of the failed attempt do no harm.
         restore(POSITION, &mut &b"state"[..]).unwrap();

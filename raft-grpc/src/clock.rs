@@ -15,30 +15,30 @@ pub(crate) struct Clock {
 
 impl Clock {
     pub(crate) fn start() -> Self {
-        Self { suspended_before: suspended(), origin: Instant::now() }
+        Self { suspended_before: suspended_time(), origin: Instant::now() }
     }
 
     /// The current time, or slightly earlier but never later: a message sent after this call was
     /// sent after this time.
     pub(crate) fn now(self) -> Moment {
         let awake = self.origin.elapsed();
-        let nanos = (awake + suspended().saturating_sub(self.suspended_before)).as_nanos();
+        let nanos = (awake + suspended_time().saturating_sub(self.suspended_before)).as_nanos();
         Moment::from_nanos(u64::try_from(nanos).unwrap_or(u64::MAX))
     }
 
     /// When to wake up for `moment`, at most an hour from now; waking too early is harmless.
-    pub(crate) fn instant(self, moment: Moment) -> Instant {
+    pub(crate) fn wake_instant(self, moment: Moment) -> Instant {
         Instant::now() + moment.since(self.now()).min(Duration::from_secs(3600))
     }
 }
 
 /// How long the machine has been suspended since it was started.
-fn suspended() -> Duration {
-    raft_env::suspended().unwrap_or_else(system_suspended)
+fn suspended_time() -> Duration {
+    raft_env::suspended().unwrap_or_else(system_suspended_time)
 }
 
 #[cfg(target_os = "linux")]
-fn system_suspended() -> Duration {
+fn system_suspended_time() -> Duration {
     use rustix::time::{ClockId, clock_gettime};
     let read = |clock| Duration::try_from(clock_gettime(clock)).unwrap_or_default();
     let awake = read(ClockId::Monotonic);
@@ -48,7 +48,7 @@ fn system_suspended() -> Duration {
 
 /// Other systems have no such clock that can be read without unsafe code.
 #[cfg(not(target_os = "linux"))]
-fn system_suspended() -> Duration {
+fn system_suspended_time() -> Duration {
     Duration::ZERO
 }
 

@@ -15,7 +15,7 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
 ///
 /// # Errors
 /// [`Fatal::DiskHangs`] if `close` does not return in time, [`Fatal::Bug`] if it panics.
-pub(crate) async fn close_in_time<T: Send + 'static>(
+pub(crate) async fn close_with_timeout<T: Send + 'static>(
     close: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, Fatal> {
     let (done, outcome) = oneshot::channel();

@@ -34,18 +34,18 @@ impl ClusterTime {
     }
 
     /// Discards the peer's clock, because the peer may have restarted with another one.
-    pub(crate) fn look_again(&self, peer: NodeId) {
+    pub(crate) fn forget_peer_clock(&self, peer: NodeId) {
         self.clocks().look_again(peer);
     }
 
     /// Records the clock of `peer` when it sent a message, in milliseconds since 1970. The clock is
     /// 0 if the message has none, as with older versions.
-    pub(crate) fn hear(&self, peer: NodeId, clock_ms: u64) {
+    pub(crate) fn record_peer_clock(&self, peer: NodeId, clock_ms: u64) {
         self.clocks().hear(self.clock.now(), peer, Timestamp(clock_ms));
     }
 
     /// Whether the peer has sent anything just now. A leader does so with every heartbeat.
-    pub(crate) fn hears(&self, peer: NodeId) -> bool {
+    pub(crate) fn has_recent_message(&self, peer: NodeId) -> bool {
         self.clocks().hears(self.clock.now(), peer)
     }
 
@@ -56,27 +56,27 @@ impl ClusterTime {
 
     /// How many milliseconds the clock of each peer is ahead of this node's clock; negative if it
     /// lags.
-    pub(crate) fn ahead(&self) -> BTreeMap<NodeId, i64> {
+    pub(crate) fn peer_offsets_ms(&self) -> BTreeMap<NodeId, i64> {
         self.clocks().ahead(self.clock.now(), wall_clock())
     }
 
     /// Reports differences between the clocks to the log and the metrics, for ever.
-    pub(crate) async fn compare(&self, node: NodeId) {
+    pub(crate) async fn monitor_skew(&self, node: NodeId) {
         let mut seen = BTreeMap::new();
         let mut told = false;
         loop {
             tokio::time::sleep(INTERVAL).await;
-            let ahead = self.ahead();
+            let ahead = self.peer_offsets_ms();
             for gone in seen.keys().filter(|id| !ahead.contains_key(id)) {
                 clock_ahead(*gone).set(f64::NAN);
             }
             for (&id, &milliseconds) in &ahead {
                 clock_ahead(id).set(milliseconds as f64 / 1000.0);
             }
-            let apart = told_apart(&ahead);
+            let apart = describe_clock_skew(&ahead);
             // Warns only after two comparisons in a row: messages that waited while this process
             // was suspended make a clock look wrong once.
-            let is_apart = apart.is_some() && told_apart(&seen).is_some();
+            let is_apart = apart.is_some() && describe_clock_skew(&seen).is_some();
             if let Some(apart) = apart.filter(|_| is_apart && !told) {
                 tracing::warn!(
                     %node,
@@ -94,20 +94,20 @@ impl ClusterTime {
 }
 
 /// Describes the clocks that differ from this node's clock.
-fn told_apart(ahead: &BTreeMap<NodeId, i64>) -> Option<String> {
+fn describe_clock_skew(ahead: &BTreeMap<NodeId, i64>) -> Option<String> {
     let mut words = String::new();
     for (id, milliseconds) in
         ahead.iter().filter(|(_, ahead)| ahead.unsigned_abs() > Clocks::APART_MS)
     {
         let comma = if words.is_empty() { "" } else { ", " };
         let side = if *milliseconds > 0 { "ahead of" } else { "behind" };
-        let span = span(milliseconds.unsigned_abs() / 1000);
+        let span = format_duration(milliseconds.unsigned_abs() / 1000);
         let _ = write!(words, "{comma}that of {id} is {span} {side} this node's");
     }
     (!words.is_empty()).then_some(words)
 }
 
-fn span(seconds: u64) -> String {
+fn format_duration(seconds: u64) -> String {
     let (unit, name) = match seconds {
         0..120 => return format!("{seconds} s"),
         120..7200 => (60, "minutes"),
@@ -122,14 +122,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn clocks_that_are_apart_are_named() {
+    fn clock_skew_warning_names_only_skewed_peers() {
         let id = |number| NodeId::new(number).unwrap();
         let ahead = BTreeMap::from([(id(2), 40 * 86_400_000), (id(3), -61_000), (id(4), 900)]);
-        let told = told_apart(&ahead).unwrap();
+        let told = describe_clock_skew(&ahead).unwrap();
         assert_eq!(
             told,
             "that of n2 is 40 days ahead of this node's, that of n3 is 61 s behind this node's"
         );
-        assert_eq!(told_apart(&BTreeMap::from([(id(4), -1000)])), None);
+        assert_eq!(describe_clock_skew(&BTreeMap::from([(id(4), -1000)])), None);
     }
 }

@@ -174,7 +174,7 @@ impl NodeConfig {
             let rule = "must name every member, this node included, unless it joins";
             return refuse("peers", ids(), rule);
         }
-        if self.first_members().next().is_none() {
+        if self.initial_members().next().is_none() {
             return refuse(
                 "peers",
                 ids(),
@@ -186,14 +186,17 @@ impl NodeConfig {
                 "must be set: the others cannot know where this node is, and it listens everywhere";
             return refuse("advertise", "none".into(), rule);
         }
-        if let Some(address) = self.advertise.as_ref().filter(|address| !is_address(address)) {
+        if let Some(address) = self.advertise.as_ref().filter(|address| !is_valid_address(address))
+        {
             return refuse("advertise", format!("{address:?}"), "must be host:port");
         }
-        if !is_note(&self.note) {
+        if !is_valid_note(&self.note) {
             let rule = "must be at most 256 bytes, without control characters";
             return refuse("note", format!("{} bytes", self.note.len()), rule);
         }
-        if let Some((id, address)) = self.peers.iter().find(|(_, address)| !is_address(address)) {
+        if let Some((id, address)) =
+            self.peers.iter().find(|(_, address)| !is_valid_address(address))
+        {
             return refuse("peers", format!("{id}={address:?}"), "must be host:port");
         }
         self.security.validate(self.listen, &self.cluster, self.id)?;
@@ -208,22 +211,22 @@ impl NodeConfig {
             let rule = "must be at least one";
             return refuse("snapshot_bytes_per_second_max", "0".into(), rule);
         }
-        self.raft(0).validate().map_err(ConfigError::from)
+        self.core_config(0).validate().map_err(ConfigError::from)
     }
 
     /// The initial members of the cluster, as far as this node knows.
-    pub(crate) fn first_members(&self) -> impl Iterator<Item = NodeId> + '_ {
+    pub(crate) fn initial_members(&self) -> impl Iterator<Item = NodeId> + '_ {
         self.peers.keys().copied().filter(|&id| !self.join || id != self.id)
     }
 
     /// The address at which the others reach this node.
     pub(crate) fn own_address(&self) -> Option<String> {
         let configured = || self.peers.get(&self.id).cloned();
-        self.told_address().or_else(configured)
+        self.advertised_address().or_else(configured)
     }
 
     /// The address that this node sends to the others, if it sends one.
-    pub(crate) fn told_address(&self) -> Option<String> {
+    pub(crate) fn advertised_address(&self) -> Option<String> {
         let nobody_knows = self.join && !self.peers.contains_key(&self.id);
         let is_a_place = !self.listen.ip().is_unspecified() && self.listen.port() != 0;
         let listens = || (nobody_knows && is_a_place).then(|| self.listen.to_string());
@@ -231,7 +234,7 @@ impl NodeConfig {
     }
 
     /// The settings of the protocol. `seed` must differ at every start.
-    pub(crate) fn raft(&self, seed: u64) -> raft_core::Config {
+    pub(crate) fn core_config(&self, seed: u64) -> raft_core::Config {
         let mut raft = raft_core::Config::new(self.id, seed);
         raft.election_timeout = self.election_timeout;
         raft.heartbeat_interval = self.heartbeat_interval;
@@ -248,12 +251,12 @@ impl NodeConfig {
 pub(crate) const NOTE_BYTES_MAX: usize = 256;
 
 /// Whether this is a valid note.
-pub(crate) fn is_note(note: &str) -> bool {
+pub(crate) fn is_valid_note(note: &str) -> bool {
     note.len() <= NOTE_BYTES_MAX && !note.chars().any(char::is_control)
 }
 
 /// Whether this has the form `host:port`. Only a connection attempt shows whether the host exists.
-pub(crate) fn is_address(address: &str) -> bool {
+pub(crate) fn is_valid_address(address: &str) -> bool {
     let Some((host, port)) = address.rsplit_once(':') else {
         return false;
     };
@@ -278,8 +281,8 @@ impl From<raft_core::ConfigError> for ConfigError {
 const ADDRESS_BYTES_MAX: usize = 300;
 
 /// Whether an address and a note from another node or an operator may be kept.
-pub(crate) fn is_sound(address: &str, note: &str) -> bool {
-    address.len() <= ADDRESS_BYTES_MAX && is_address(address) && is_note(note)
+pub(crate) fn is_valid_contact(address: &str, note: &str) -> bool {
+    address.len() <= ADDRESS_BYTES_MAX && is_valid_address(address) && is_valid_note(note)
 }
 
 #[cfg(test)]
@@ -293,18 +296,18 @@ mod tests {
         NodeConfig::new("test", id, "unused", "127.0.0.1:0".parse().unwrap(), peers)
     }
 
-    fn tls() -> PeerSecurity {
+    fn tls_security() -> PeerSecurity {
         let [ca, certificate, key] = ["ca.pem", "n1.pem", "n1.key"].map(PathBuf::from);
         PeerSecurity::Tls(TlsFiles { ca, certificate, key })
     }
 
     #[test]
-    fn the_defaults_are_sound() {
+    fn default_config_is_valid() {
         assert_eq!(config().validate(), Ok(()));
     }
 
     #[test]
-    fn other_machines_reach_a_node_only_if_it_is_told_how_to_know_them() {
+    fn non_loopback_listen_requires_explicit_security() {
         for listen in ["127.0.0.1:0", "127.9.9.9:1", "[::1]:0", "[::ffff:127.0.0.1]:0"] {
             let listen = listen.parse().unwrap();
             assert_eq!(NodeConfig { listen, ..config() }.validate(), Ok(()), "{listen}");
@@ -313,7 +316,7 @@ mod tests {
             let listen = listen.parse().unwrap();
             let mut config = NodeConfig { listen, ..config() };
             assert_eq!(config.validate().map_err(|error| error.field), Err("security"), "{listen}");
-            for security in [PeerSecurity::Plaintext, tls()] {
+            for security in [PeerSecurity::Plaintext, tls_security()] {
                 config.security = security;
                 assert_eq!(config.validate(), Ok(()));
             }
@@ -321,26 +324,26 @@ mod tests {
     }
 
     #[test]
-    fn who_joins_tells_where_it_listens_if_that_is_a_place() {
+    fn joining_node_advertises_concrete_listen_address() {
         let mut config = config();
-        assert_eq!(config.told_address(), None, "the others know");
+        assert_eq!(config.advertised_address(), None, "the others know");
         (config.join, config.id) = (true, NodeId::new(2).unwrap());
         config.security = PeerSecurity::Plaintext;
         for (listen, told) in [("10.0.0.4:7081", true), ("0.0.0.0:7081", false), ("[::1]:0", false)]
         {
             config.listen = listen.parse().unwrap();
-            assert_eq!(config.told_address(), told.then(|| listen.to_owned()));
+            assert_eq!(config.advertised_address(), told.then(|| listen.to_owned()));
             assert_eq!(config.validate().is_ok(), told);
         }
         config.advertise = Some("n2:7081".into());
-        assert_eq!(config.told_address().as_deref(), Some("n2:7081"));
+        assert_eq!(config.advertised_address().as_deref(), Some("n2:7081"));
         assert_eq!(config.validate(), Ok(()));
     }
 
     #[test]
-    fn each_broken_rule_names_its_field() {
-        type Break = fn(&mut NodeConfig);
-        let cases: [(&str, Break); 21] = [
+    fn invalid_config_error_names_its_field() {
+        type Mutation = fn(&mut NodeConfig);
+        let cases: [(&str, Mutation); 21] = [
             ("election_timeout", |c| c.heartbeat_interval = c.election_timeout),
             ("cluster", |c| c.cluster.clear()),
             ("cluster", |c| c.cluster = "x".repeat(65)),
@@ -355,7 +358,7 @@ mod tests {
             ("peers", |c| c.peers.values_mut().for_each(|a| *a = "host:0".into())),
             ("peers", |c| c.peers.values_mut().for_each(|a| *a = "::1:7081".into())),
             ("security", |c| c.listen = "0.0.0.0:0".parse().unwrap()),
-            ("cluster", |c| (c.cluster, c.security) = ("a cluster".into(), tls())),
+            ("cluster", |c| (c.cluster, c.security) = ("a cluster".into(), tls_security())),
             ("lease_clock_drift_ppm", |c| c.lease_clock_drift_ppm = Some(500_001)),
             ("request_timeout", |c| c.request_timeout = Duration::ZERO),
             ("command_bytes_max", |c| c.command_bytes_max = 0),

@@ -3,42 +3,41 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use members::update_connections;
 use raft_core::{
     GroupId, Input, Instant as Moment, LogIndex, Node, Output, RoleKind, Snapshot, SnapshotId,
 };
 use raft_wal::{Completion, Repair, Wal, WalError};
 
+use crate::admin::{Answer, PendingChanges, PendingTransfer};
 use crate::clock::Clock;
-use crate::closing::close_in_time;
+use crate::closing::close_with_timeout;
 use crate::driver::apply::ApplyQueue;
-use crate::driver::full_disk::FullDisk;
+use crate::driver::full_disk::DiskSpace;
 use crate::driver::snapshots::Snapshots;
 use crate::error::{Fatal, Unknown};
-use crate::inbox::QueueDepths;
-use crate::inbox::news::News;
 use crate::inbox::pending::{PendingProposals, PendingReads};
-use crate::inbox::{Frame, Gate, Inbox, Turn};
+use crate::inbox::worker_result::WorkerResult;
+use crate::inbox::{Frame, Inbox, InputBatch, InputGate, QueueDepths};
 use crate::links::handshake::Identity;
 use crate::links::peer::Links;
 use crate::missing_log::MissingLog;
-use crate::orders::{Answer, PendingChanges, PendingTransfer};
 use crate::requests::Requests;
 use crate::status::Publisher;
 use crate::{saved_state, trail};
-use members::follow_members;
 
+mod admin;
 pub(crate) mod apply;
 mod bootstrap;
+mod event_log;
 pub(crate) mod full_disk;
 mod members;
-mod orders;
 mod requests;
 pub(crate) mod snapshots;
-mod tell;
 mod watchdog;
 
 pub(crate) use bootstrap::Bootstrap;
-pub(crate) use tell::EventLogger;
+pub(crate) use event_log::EventLogger;
 pub(crate) use watchdog::Watchdog;
 
 /// While the log's write backlog has this many bytes, the driver takes no proposals.
@@ -97,7 +96,7 @@ pub(crate) struct DriverState {
     awaits_snapshot: Vec<Answer<SnapshotId>>,
     changes: PendingChanges,
     transfer: PendingTransfer,
-    pub(crate) full_disk: FullDisk,
+    pub(crate) full_disk: DiskSpace,
     /// When a leader next checks whether its log names the directories of all members.
     naming_due: Moment,
 }
@@ -106,33 +105,35 @@ impl DriverState {
     /// Creates the state of a node whose state machine reflects the log up to `applied`.
     pub(crate) fn starting_at(applied: LogIndex, segment_bytes: u64) -> Self {
         let default = Self::default();
-        Self { applied, full_disk: FullDisk::new(segment_bytes), ..default }
+        Self { applied, full_disk: DiskSpace::new(segment_bytes), ..default }
     }
 }
 
 impl Driver {
     /// Runs the node until it stops.
     pub(crate) async fn run(mut self) -> Result<(), Fatal> {
-        let mut turn = Turn::default();
+        let mut turn = InputBatch::default();
         let end = loop {
-            let deadline = self.clock.instant(self.deadline());
-            if let Err(fatal) = self.inbox.next_turn(deadline, self.gate(), &mut turn).await {
+            let deadline = self.clock.wake_instant(self.next_deadline());
+            if let Err(fatal) =
+                self.inbox.next_batch(deadline, self.backpressure(), &mut turn).await
+            {
                 break Err(fatal);
             }
             let now = self.clock.now();
-            if let Err(fatal) = self.take_in(now, &mut turn) {
+            if let Err(fatal) = self.step_inputs(now, &mut turn) {
                 break Err(fatal);
             }
             self.node.poll(&mut self.state.output);
-            self.hand_on();
+            self.dispatch_output();
             let queues = self.queue_depths();
-            let disk = (&self.wal, self.apply.lacks_room());
+            let disk = (&self.wal, self.apply.is_disk_full());
             self.publisher.publish(now, &self.node, &self.links, disk, queues);
             if self.is_drained(now) {
                 break Ok(());
             }
         };
-        self.finish(end).await
+        self.shut_down(end).await
     }
 
     fn queue_depths(&self) -> QueueDepths {
@@ -143,9 +144,9 @@ impl Driver {
         }
     }
 
-    fn deadline(&self) -> Moment {
+    fn next_deadline(&self) -> Moment {
         let give_up_at = self.state.give_up_at.unwrap_or(Moment::FAR_FUTURE);
-        let publish_due = self.publisher.due();
+        let publish_due = self.publisher.next_due();
         self.node.deadline().min(publish_due).min(give_up_at).min(self.bootstrap.due)
     }
 
@@ -155,21 +156,21 @@ impl Driver {
     /// whichever comes first. Those that arrive meanwhile form one batch, which costs every node
     /// one turn, one sync and one message, whatever its size. Neither a slow local disk nor a slow
     /// network can delay them alone.
-    fn gate(&self) -> Gate {
+    fn backpressure(&self) -> InputGate {
         let backlog = self.wal.backlog_bytes();
         let previous_is_done = backlog == 0 || self.state.proposals.is_empty();
-        Gate {
+        InputGate {
             frames: backlog < BACKLOG_BYTES_MAX_FOR_MESSAGES,
             proposals: previous_is_done
                 && backlog < BACKLOG_BYTES_MAX_FOR_PROPOSALS
                 && !self.state.proposals.is_full()
-                && !self.state.full_disk.is_short_of_room(),
+                && !self.state.full_disk.is_low_on_space(),
         }
     }
 
     /// Passes all queued input to the node.
-    fn take_in(&mut self, now: Moment, turn: &mut Turn) -> Result<(), Fatal> {
-        let Turn {
+    fn step_inputs(&mut self, now: Moment, turn: &mut InputBatch) -> Result<(), Fatal> {
+        let InputBatch {
             completions,
             applied,
             frames,
@@ -181,7 +182,7 @@ impl Driver {
             orders,
         } = turn;
         self.join_if_added()?;
-        self.state.full_disk.observe(&self.wal, self.apply.lacks_room());
+        self.state.full_disk.refresh(&self.wal, self.apply.is_disk_full());
         let is_written = !completions.is_empty();
         for completion in completions.drain(..) {
             match completion {
@@ -192,51 +193,51 @@ impl Driver {
             }
         }
         if is_written {
-            trail::written(&self.node);
+            trail::log_durable(&self.node);
         }
         if let Some(index) = applied.take() {
-            trail::applied(self.publisher.id(), index);
+            trail::log_applied(self.publisher.id(), index);
             self.node.step(now, Input::Applied(index));
             self.state.applied = index;
             self.state.reads.on_applied(index);
         }
         for news in news.drain(..) {
-            self.hear(now, news)?;
+            self.on_worker_result(now, news)?;
         }
-        if !self.snapshots.go_on(&self.node)? {
+        if !self.snapshots.start_writing(&self.node)? {
             let newest = self.node.status().snapshot;
-            self.answer_who_awaits_snapshot(newest, "there is nothing to keep yet");
+            self.complete_snapshot_requests(newest, "there is nothing to keep yet");
         }
-        self.copy_for_peers(now);
+        self.serve_copy_requests(now);
         for (peer, progress) in peer_progress.drain(..) {
             self.node.note_applied(peer, progress.applied);
-            self.watchdog.note_applied(peer, progress.applied);
-            self.state.full_disk.note_peer(peer, progress.is_full);
+            self.watchdog.record_peer_applied(peer, progress.applied);
+            self.state.full_disk.set_peer_full(peer, progress.is_full);
         }
-        frames.drain(..).for_each(|frame| self.receive(now, frame));
+        frames.drain(..).for_each(|frame| self.receive_frame(now, frame));
         for peer in gone.drain(..) {
             self.node.step(now, Input::PeerGone(peer));
         }
-        self.propose(now, proposals);
-        self.read(now, reads);
-        orders.drain(..).for_each(|order| self.obey(now, order));
-        self.consult_peers(now)?;
+        self.propose_queued(now, proposals);
+        self.start_reads(now, reads);
+        orders.drain(..).for_each(|order| self.handle_admin(now, order));
+        self.poll_bootstrap(now)?;
         if now >= self.node.deadline() {
             self.node.step(now, Input::Timer);
         }
-        self.name_members(now);
+        self.record_directory_ids(now);
         self.state.full_disk.transfer_if_full(now, &mut self.node);
-        self.watch_progress(now);
+        self.run_watchdog(now);
         if now >= self.state.sweep_due {
             self.state.sweep_due = now.after(SWEEP_INTERVAL);
-            self.state.proposals.sweep();
-            self.links.follow(self.group, &self.node.status().membership);
-            self.state.reads.sweep();
+            self.state.proposals.remove_abandoned();
+            self.links.set_members(self.group, &self.node.status().membership);
+            self.state.reads.remove_abandoned();
         }
         Ok(())
     }
 
-    fn receive(&mut self, now: Moment, Frame { origin, envelopes }: Frame) {
+    fn receive_frame(&mut self, now: Moment, Frame { origin, envelopes }: Frame) {
         for envelope in envelopes {
             if self.bootstrap.admits(&envelope) && self.state.full_disk.admits(&envelope) {
                 self.node.receive(now, origin, envelope);
@@ -245,24 +246,26 @@ impl Driver {
     }
 
     /// Handles the results of work on snapshots.
-    fn hear(&mut self, now: Moment, news: News) -> Result<(), Fatal> {
+    fn on_worker_result(&mut self, now: Moment, news: WorkerResult) -> Result<(), Fatal> {
         let input = match news {
-            News::Captured(index, capture) => {
-                self.snapshots.captured(index, capture);
+            WorkerResult::Captured(index, capture) => {
+                self.snapshots.on_captured(index, capture);
                 None
             }
-            News::Cut(cut) => {
+            WorkerResult::SnapshotTaken(cut) => {
                 let told = cut.as_ref().map(Snapshot::id);
-                self.answer_who_awaits_snapshot(told, "there is no room on the disk");
+                self.complete_snapshot_requests(told, "there is no room on the disk");
                 if cut.is_some() && self.snapshots.is_copying() {
                     // Another one now would replace the copy before a peer has fetched it.
                     self.state.snapshot_due = !self.state.wants_snapshot.is_empty();
                 }
-                self.snapshots.cut_ended(cut, &self.node)
+                self.snapshots.finish_snapshot(cut, &self.node)
             }
-            News::ChunkRead(order, bytes) => Some(Input::ChunkRead { order, bytes }),
-            News::Held(snapshot, bytes) => Some(Input::SnapshotHeld { snapshot, bytes }),
-            News::Failed(fatal) => return Err(fatal),
+            WorkerResult::ChunkRead(order, bytes) => Some(Input::ChunkRead { order, bytes }),
+            WorkerResult::ChunkStored(snapshot, bytes) => {
+                Some(Input::SnapshotHeld { snapshot, bytes })
+            }
+            WorkerResult::Failed(fatal) => return Err(fatal),
         };
         if let Some(input) = input {
             self.node.step(now, input);
@@ -271,8 +274,8 @@ impl Driver {
     }
 
     /// Has the state copied for peers that have requested a snapshot without content.
-    fn copy_for_peers(&mut self, now: Moment) {
-        if !self.snapshots.is_awaited() {
+    fn serve_copy_requests(&mut self, now: Moment) {
+        if !self.snapshots.is_copy_requested() {
             return;
         }
         let is_marker = self.node.status().snapshot.is_some_and(saved_state::is_marker);
@@ -281,13 +284,13 @@ impl Driver {
             return;
         }
         // They learn that the requested snapshot is gone, and ask again when the leader offers one.
-        for order in self.snapshots.take_awaiting() {
+        for order in self.snapshots.take_copy_requests() {
             self.node.step(now, Input::ChunkRead { order, bytes: None });
         }
     }
 
     /// Carries out the node's output.
-    fn hand_on(&mut self) {
+    fn dispatch_output(&mut self) {
         let Output {
             write,
             messages,
@@ -303,7 +306,7 @@ impl Driver {
             events,
         } = &mut self.state.output;
         if let Some(write) = write.take() {
-            trail::writing(self.publisher.id(), &write);
+            trail::log_writing(self.publisher.id(), &write);
             self.wal.submit(write);
         }
         if let Some(base) = compacted.take() {
@@ -320,37 +323,37 @@ impl Driver {
             self.links.send(envelope);
         }
         for outcome in proposals.drain(..) {
-            self.state.proposals.settle(outcome);
+            self.state.proposals.on_outcome(outcome);
         }
         for outcome in changes.drain(..) {
-            self.state.changes.settle(outcome);
+            self.state.changes.on_outcome(outcome);
         }
-        self.snapshots.hand_on(chunks, incoming);
-        self.apply.follow_cluster(&self.node);
+        self.snapshots.dispatch(chunks, incoming);
+        self.apply.propagate_cluster_id(&self.node);
         if let Some(snapshot) = restore.take() {
             self.apply.restore(snapshot, self.wal.snapshots().clone());
         }
         if !committed.is_empty() {
             let entries: Vec<_> = committed.drain_entries().collect();
-            trail::committed(self.publisher.id(), &entries);
+            trail::log_committed(self.publisher.id(), &entries);
             let waiters = self.state.proposals.take_committed(&entries);
             self.apply.push(entries, waiters);
         }
         self.state.snapshot_due |= std::mem::take(snapshot_due);
         // After everything that was just pushed, so the snapshot reflects it.
-        if self.state.snapshot_due && self.snapshots.cut(&self.apply) {
+        if self.state.snapshot_due && self.snapshots.begin_snapshot(&self.apply) {
             self.state.snapshot_due = false;
             self.state.awaits_snapshot.append(&mut self.state.wants_snapshot);
         }
         for outcome in reads.drain(..) {
-            self.state.reads.settle(outcome, self.state.applied);
+            self.state.reads.on_outcome(outcome, self.state.applied);
         }
         for event in events.drain(..) {
-            follow_members(self.group, &event, &self.node, &self.identity, &self.links);
+            update_connections(self.group, &event, &self.node, &self.identity, &self.links);
             // In this order, so that the caller of a transfer finds the new leader published.
             self.publisher.on_event(&event);
             self.state.transfer.on_event(self.publisher.id(), &event);
-            self.event_logger.tell(self.publisher.id(), &event, || self.links.refusal());
+            self.event_logger.log_event(self.publisher.id(), &event, || self.links.any_refusal());
         }
     }
 
@@ -362,12 +365,12 @@ impl Driver {
         let give_up_at = *self.state.give_up_at.get_or_insert(now.after(self.shutdown_grace));
         let DriverState { proposals, reads, .. } = &self.state;
         let in_flight = !proposals.is_empty() || !reads.is_empty() || self.requests.in_flight() > 0;
-        now >= give_up_at || (!in_flight && self.has_handed_over(now))
+        now >= give_up_at || (!in_flight && self.poll_handover(now))
     }
 
     /// Hands over leadership, so that the followers need not wait for an election timeout (thesis
     /// §3.10).
-    fn has_handed_over(&mut self, now: Moment) -> bool {
+    fn poll_handover(&mut self, now: Moment) -> bool {
         let leads = |node: &Node| node.role().0 == RoleKind::Leader;
         if !self.state.handing_over {
             self.state.handing_over = true;
@@ -375,7 +378,7 @@ impl Driver {
                 return true; // No other node can take over, or this one is not the leader.
             }
             self.node.poll(&mut self.state.output);
-            self.hand_on();
+            self.dispatch_output();
         }
         let status = self.node.status();
         let failed = leads(&self.node) && status.transferring_to.is_none();
@@ -383,12 +386,13 @@ impl Driver {
     }
 
     /// Answers all pending requests and closes the log.
-    async fn finish(self, end: Result<(), Fatal>) -> Result<(), Fatal> {
+    async fn shut_down(self, end: Result<(), Fatal>) -> Result<(), Fatal> {
         let Self { inbox, wal, apply, snapshots, state, mut publisher, node, requests, .. } = self;
         if let Err(fatal @ Fatal::Disk(WalError::Missing { file })) = &end {
             tracing::error!(node = %publisher.id(), "the node acknowledges nothing more: {fatal}. \
                 Its memory may have the last copy of the data: save a backup before you stop it");
-            let missing = || MissingLog::of(file, &node, state.applied, requests.accepts.knows);
+            let missing =
+                || MissingLog::from_node(file, &node, state.applied, requests.accepts.knows);
             requests.missing_log.get_or_init(missing);
             publisher.publish_missing_log(&node);
         } else if let Err(fatal) = &end {
@@ -399,7 +403,7 @@ impl Driver {
         let DriverState { mut proposals, mut reads, .. } = state;
         proposals.fail_all(&Unknown::ShuttingDown);
         reads.fail_all();
-        let closed = close_in_time(move || {
+        let closed = close_with_timeout(move || {
             apply.close();
             drop(snapshots);
             wal.close()

@@ -232,7 +232,7 @@ impl From<raft_core::StartError> for StartError {
 
 impl StartError {
     /// The error for a failure of the state machine during a start.
-    pub(crate) fn of_machine(fatal: Fatal) -> Self {
+    pub(crate) fn from_state_machine(fatal: Fatal) -> Self {
         match fatal {
             Fatal::State(error) => Self::State(error),
             Fatal::Panicked { .. } => Self::Panicked(fatal),
@@ -368,22 +368,22 @@ pub enum Fatal {
 
 impl Fatal {
     /// Whether the state machine has only found its disk full, and may be asked again.
-    pub(crate) fn is_no_room(&self) -> bool {
-        matches!(self, Self::State(error) if is_no_room(error))
+    pub(crate) fn is_disk_full(&self) -> bool {
+        matches!(self, Self::State(error) if is_disk_full_error(error))
     }
 }
 
 /// Whether this error is [`NoRoom`], or wraps it.
-pub(crate) fn is_no_room(error: &(dyn std::error::Error + 'static)) -> bool {
+pub(crate) fn is_disk_full_error(error: &(dyn std::error::Error + 'static)) -> bool {
     // The `source` of an `io::Error` skips the error that it wraps.
     let wrapped = error.downcast_ref::<std::io::Error>().and_then(std::io::Error::get_ref);
     error.is::<NoRoom>()
-        || wrapped.is_some_and(|wrapped| is_no_room(wrapped))
-        || error.source().is_some_and(is_no_room)
+        || wrapped.is_some_and(|wrapped| is_disk_full_error(wrapped))
+        || error.source().is_some_and(is_disk_full_error)
 }
 
 /// Runs code of the state machine, and turns its panic into an error that says where it was.
-pub(crate) fn catching<T>(during: &'static str, work: impl FnOnce() -> T) -> Result<T, Fatal> {
+pub(crate) fn catch_panic<T>(during: &'static str, work: impl FnOnce() -> T) -> Result<T, Fatal> {
     catch_unwind(AssertUnwindSafe(work)).map_err(|panic| {
         let text = panic.downcast_ref::<&str>().copied();
         let message = text.or(panic.downcast_ref::<String>().map(String::as_str));

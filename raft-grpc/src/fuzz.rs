@@ -17,8 +17,8 @@ use crate::error::Unknown;
 use crate::inbox::pending::Failure;
 use crate::links::address_book::{AddressBook, AddressFile};
 use crate::links::convert::{
-    answer_from_wire, answer_to_wire, incarnation_to_wire, order_from_wire,
-    order_outcome_from_wire, order_outcome_to_wire, order_to_wire,
+    admin_outcome_from_wire, admin_outcome_to_wire, admin_request_from_wire, admin_request_to_wire,
+    answer_from_wire, answer_to_wire, directory_id_to_wire,
 };
 use crate::links::handshake::{Identity, Process, Refusal};
 use crate::links::wire;
@@ -31,7 +31,7 @@ fn id(number: u64) -> NodeId {
 }
 
 /// Creates a node without a directory, whose log has these voters as of this index.
-pub(crate) fn identity_of(cluster: &str, this: u64, voters: &[u64], index: u64) -> Identity {
+pub(crate) fn test_identity(cluster: &str, this: u64, voters: &[u64], index: u64) -> Identity {
     use raft_core::{Contact, LogIndex};
     let nowhere = std::path::Path::new("there-is-no-such-directory");
     let own = Contact { address: format!("own:{this}"), ..Contact::default() };
@@ -42,7 +42,7 @@ pub(crate) fn identity_of(cluster: &str, this: u64, voters: &[u64], index: u64) 
     let incarnation = u128::from(this) << 90;
     let (cluster, security) = (cluster.into(), Security::Plaintext);
     let identity = Identity::new(cluster, id(this), incarnation, book, security);
-    identity.update(|admission| admission.enter(GroupId(0), members, index == 0));
+    identity.update_admission(|admission| admission.enter(GroupId(0), members, index == 0));
     identity
 }
 
@@ -53,37 +53,37 @@ pub(crate) fn identity_of(cluster: &str, this: u64, voters: &[u64], index: u64) 
 pub fn bytes(input: &[u8]) {
     let Some((&first, bytes)) = input.split_first() else { return };
     match first % 8 {
-        3 => hello(bytes),
-        4 => welcome(bytes),
-        5 => answers(bytes),
-        6 => order(bytes),
-        7 => order_reply(bytes),
-        kind => frame(kind, bytes),
+        3 => fuzz_hello(bytes),
+        4 => fuzz_welcome(bytes),
+        5 => fuzz_answers(bytes),
+        6 => fuzz_admin_request(bytes),
+        7 => fuzz_admin_reply(bytes),
+        kind => fuzz_frame(kind, bytes),
     }
 }
 
 /// Decodes a frame and passes it to a node. `kind` selects the node's role.
-fn frame(kind: u8, bytes: &[u8]) {
+fn fuzz_frame(kind: u8, bytes: &[u8]) {
     let Ok(frame) = wire::Frame::decode(Bytes::copy_from_slice(bytes)) else { return };
-    let mut node = Peer::new(kind);
+    let mut node = FuzzNode::new(kind);
     for envelope in frame.envelopes {
         if let Ok(envelope) = Envelope::try_from(envelope) {
-            there_and_back(&envelope);
-            node.hear(envelope);
+            assert_round_trip(&envelope);
+            node.receive(envelope);
         }
     }
 }
 
 /// The identity of this node, which is one of three members.
-fn this() -> Identity {
-    identity_of("one", 1, &[1, 2, 3], 0)
+fn local_identity() -> Identity {
+    test_identity("one", 1, &[1, 2, 3], 0)
 }
 
 /// Checks that a caller is accepted only if it is another member, and means this node and this
 /// cluster.
-fn hello(bytes: &[u8]) {
+fn fuzz_hello(bytes: &[u8]) {
     let Ok(hello) = wire::Hello::decode(bytes) else { return };
-    match this().check_hello(&hello) {
+    match local_identity().check_hello(&hello) {
         Ok(visit) => {
             let Process { id: caller, directory, .. } = visit.peer.process;
             let incarnation = directory.map_or(0, raft_core::DirectoryId::get);
@@ -95,17 +95,17 @@ fn hello(bytes: &[u8]) {
             let says_so = newer.any(|newer| newer.contains(caller));
             assert!(caller != id(1) && (is_member || says_so), "{caller} was let in");
             assert_eq!((hello.from, hello.to, &*hello.cluster), (caller.get(), 1, "one"));
-            assert_eq!(incarnation_to_wire(incarnation), hello.incarnation, "as somebody else");
+            assert_eq!(directory_id_to_wire(incarnation), hello.incarnation, "as somebody else");
         }
-        Err(why) => refused(&why),
+        Err(why) => assert_single_log_line(&why),
     }
 }
 
 /// Checks that only the expected node is accepted.
-fn welcome(bytes: &[u8]) {
+fn fuzz_welcome(bytes: &[u8]) {
     let Ok(welcome) = wire::Welcome::decode(bytes) else { return };
     let named = welcome.node;
-    match this().check_welcome(Some(welcome), id(2)) {
+    match local_identity().check_welcome(Some(welcome), id(2)) {
         Ok(_) => assert_eq!(named, 2, "another node was taken for n2"),
         Err(why) => {
             let may_be = matches!(
@@ -119,13 +119,13 @@ fn welcome(bytes: &[u8]) {
                     | Refusal::MustJoin(_)
             );
             assert!(named != 2 || may_be, "n2 was not taken for itself");
-            refused(&why);
+            assert_single_log_line(&why);
         }
     }
 }
 
 /// Checks that a refusal is one log line of bounded length.
-fn refused(why: &Refusal) {
+fn assert_single_log_line(why: &Refusal) {
     let line = why.to_string();
     assert!(!line.is_empty() && !line.contains(['\n', '\r', '\u{1b}']), "{line:?}");
     // The cluster's name is cut at 64 characters, each of which takes at most ten when it is
@@ -135,7 +135,7 @@ fn refused(why: &Refusal) {
 
 /// Checks that answers survive encoding and decoding, and that an unknown answer means an unknown
 /// outcome.
-fn answers(bytes: &[u8]) {
+fn fuzz_answers(bytes: &[u8]) {
     let Ok(answers) = wire::Answers::decode(Bytes::copy_from_slice(bytes)) else { return };
     for wire::Answer { id, outcome } in answers.answers {
         let is_missing = outcome.is_none();
@@ -156,40 +156,44 @@ fn answers(bytes: &[u8]) {
 }
 
 /// Checks that a valid operator request survives encoding and decoding.
-fn order(bytes: &[u8]) {
+fn fuzz_admin_request(bytes: &[u8]) {
     let Ok(request) = wire::OrderRequest::decode(bytes) else { return };
-    if let Ok(wanted) = order_from_wire(request.order) {
-        assert_eq!(order_from_wire(Some(order_to_wire(&wanted))), Ok(wanted), "changed");
+    if let Ok(wanted) = admin_request_from_wire(request.order) {
+        assert_eq!(
+            admin_request_from_wire(Some(admin_request_to_wire(&wanted))),
+            Ok(wanted),
+            "changed"
+        );
     }
 }
 
 /// Checks that the result of an operator request survives encoding and decoding, and fits on one
 /// log line.
-fn order_reply(bytes: &[u8]) {
+fn fuzz_admin_reply(bytes: &[u8]) {
     let Ok(reply) = wire::OrderReply::decode(bytes) else { return };
-    let end = order_outcome_from_wire(reply.outcome);
+    let end = admin_outcome_from_wire(reply.outcome);
     if let Err(why) = &end {
         let line = why.to_string();
         assert!(line.len() < 1000 && !line.contains(['\n', '\r', '\u{1b}']), "{line:?}");
     }
-    let again = order_outcome_from_wire(Some(order_outcome_to_wire(end.clone())));
+    let again = admin_outcome_from_wire(Some(admin_outcome_to_wire(end.clone())));
     assert_eq!(again, end, "the wire has changed it");
 }
 
 /// Checks that an envelope survives encoding and decoding.
-fn there_and_back(envelope: &Envelope) {
+fn assert_round_trip(envelope: &Envelope) {
     let bytes = wire::Envelope::from(envelope.clone()).encode_to_vec();
     let back = wire::Envelope::decode(&*bytes).map(Envelope::try_from);
     assert_eq!(back, Ok(Ok(envelope.clone())), "the wire has changed it");
 }
 
 /// A node of three, whose writes are durable at once.
-struct Peer {
+struct FuzzNode {
     node: Node,
     now: Instant,
 }
 
-impl Peer {
+impl FuzzNode {
     /// Creates a follower, a pre-candidate or a leader.
     fn new(kind: u8) -> Self {
         let members = Membership::new([1, 2, 3].map(id)).expect("three voters");
@@ -202,16 +206,16 @@ impl Peer {
             peer.poll();
         }
         if kind > 1 {
-            peer.win(BallotKind::PreVote, 1);
-            peer.win(BallotKind::Vote, 2);
+            peer.grant_vote(BallotKind::PreVote, 1);
+            peer.grant_vote(BallotKind::Vote, 2);
             assert_eq!(peer.node.role().0, RoleKind::Leader);
         }
         peer
     }
 
-    fn win(&mut self, kind: BallotKind, number: u64) {
+    fn grant_vote(&mut self, kind: BallotKind, number: u64) {
         let ballot = Ballot { kind, campaign: QuestionId { life: SEED, number } };
-        self.hear(Envelope {
+        self.receive(Envelope {
             group: GroupId(0),
             from: id(2),
             to: id(1),
@@ -224,7 +228,7 @@ impl Peer {
         });
     }
 
-    fn hear(&mut self, envelope: Envelope) {
+    fn receive(&mut self, envelope: Envelope) {
         self.node.step(self.now, Input::Message(envelope));
         self.node.check_invariants();
         self.poll();
@@ -235,7 +239,7 @@ impl Peer {
         loop {
             let mut output = Output::default();
             self.node.poll(&mut output);
-            output.messages.iter().for_each(there_and_back);
+            output.messages.iter().for_each(assert_round_trip);
             let Some(write) = output.write.take() else { return };
             self.node.step(self.now, Input::Written(write.into_receipt()));
             self.node.check_invariants();
@@ -251,7 +255,7 @@ mod tests {
     use crate::links::convert::tests::envelope;
 
     /// Mostly envelopes that a node may receive, so that the tests reach much of the code.
-    fn plausible() -> impl Strategy<Value = Envelope> {
+    fn plausible_envelope() -> impl Strategy<Value = Envelope> {
         (envelope(), 1..4u64, 0..4u64).prop_map(|(envelope, from, term)| Envelope {
             group: GroupId(0),
             from: id(from),
@@ -266,9 +270,9 @@ mod tests {
         #![proptest_config(ProptestConfig::with_cases(1_000))]
 
         #[test]
-        fn no_frame_breaks_a_node(
+        fn arbitrary_frames_keep_node_invariants(
             kind in 0..3u8,
-            envelopes in prop::collection::vec(prop_oneof![3 => plausible(), 1 => envelope()], 1..8),
+            envelopes in prop::collection::vec(prop_oneof![3 => plausible_envelope(), 1 => envelope()], 1..8),
             damage in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 0..3),
         ) {
             let envelopes = envelopes.into_iter().map(Into::into).collect();
@@ -282,7 +286,7 @@ mod tests {
         }
 
         #[test]
-        fn nobody_is_let_in_but_who_may_be(
+        fn arbitrary_handshakes_admit_only_members(
             version in 0..3u32,
             cluster in prop_oneof![3 => Just("one".to_owned()), 1 => any::<String>()],
             (from, to, node) in (0..5u64, 0..3u64, 0..4u64),
@@ -314,7 +318,7 @@ mod tests {
                 groups: vec![wire::GroupMembers { group, membership: theirs, ..told }],
                 life: entry,
             };
-            super::welcome(&welcome.encode_to_vec());
+            super::fuzz_welcome(&welcome.encode_to_vec());
             let hello = wire::Hello {
                 protocol_version: version,
                 oldest_protocol_version: version / 2,
@@ -329,11 +333,11 @@ mod tests {
                 life: entry,
                 is_empty: entry % 2 == 0,
             };
-            super::hello(&hello.encode_to_vec());
+            super::fuzz_hello(&hello.encode_to_vec());
         }
 
         #[test]
-        fn an_answer_means_the_same_to_whoever_hears_it(
+        fn arbitrary_proposal_answers_round_trip(
             bytes in prop::collection::vec(any::<u8>(), 0..30),
             (id, reason, number) in (any::<u64>(), -1..7i32, any::<u64>()),
             which in 0..7u8,
@@ -350,11 +354,11 @@ mod tests {
                 _ => None,
             };
             let answers = wire::Answers { answers: vec![wire::Answer { id, outcome }] };
-            super::answers(&answers.encode_to_vec());
+            super::fuzz_answers(&answers.encode_to_vec());
         }
 
         #[test]
-        fn no_order_and_no_answer_to_one_breaks_a_node(
+        fn arbitrary_admin_requests_and_replies_round_trip(
             (reason, node, index) in (0..20i32, 0..3u64, any::<u64>()),
             (ready, needed) in (any::<u64>(), any::<u64>()),
             (missing_entries, snapshot_bytes_held) in (any::<Option<u64>>(), any::<Option<u64>>()),
@@ -367,13 +371,13 @@ mod tests {
                 text: text.clone(),
             };
             let outcome = Some(Outcome::Refusal(refusal));
-            super::order_reply(&wire::OrderReply { welcome: None, outcome }.encode_to_vec());
+            super::fuzz_admin_reply(&wire::OrderReply { welcome: None, outcome }.encode_to_vec());
             let member = Some(wire::Member { node, address: text, ..Default::default() });
             let add = wire::order_request::AddMember { member };
             let order = Some(wire::order_request::Order::AddMember(add));
-            super::order(&wire::OrderRequest { order, ..Default::default() }.encode_to_vec());
-            super::order(&noise);
-            super::order_reply(&noise);
+            super::fuzz_admin_request(&wire::OrderRequest { order, ..Default::default() }.encode_to_vec());
+            super::fuzz_admin_request(&noise);
+            super::fuzz_admin_reply(&noise);
         }
     }
 }

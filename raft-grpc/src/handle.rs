@@ -15,6 +15,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
 
+use crate::admin::{AdminOutcome, AdminSender, LeaderRequest, MembershipEdit, OrderError};
 use crate::cluster_time::ClusterTime;
 #[cfg(doc)]
 use crate::config::NodeConfig;
@@ -23,12 +24,11 @@ use crate::error::{ProposeError, ReadError};
 use crate::inbox::pending::Applied;
 use crate::links::handshake::Identity;
 use crate::missing_log::MissingLog;
-use crate::orders::{Done, Edit, LeaderOrder, OrderError, Orders};
-use crate::requests::{Requests, to_leader};
+use crate::requests::{Requests, send_to_leader};
 use crate::rescue::Backup;
-use crate::state_lock::{Reading, StateLock};
+use crate::state_lock::{StateLock, StateReadGuard};
 use crate::status::NodeStatus;
-use crate::telemetry::events::{Events, NodeEvent, Readers};
+use crate::telemetry::events::{EventReader, Events, NodeEvent};
 
 /// How fresh a read must be.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -66,12 +66,12 @@ pub struct RaftHandle<S: StateMachine> {
 pub(crate) struct Shared<S> {
     pub(crate) machine: Arc<StateLock<Machine<S>>>,
     pub(crate) requests: Arc<Requests>,
-    pub(crate) orders: Orders,
+    pub(crate) orders: AdminSender,
     pub(crate) identity: Arc<Identity>,
     pub(crate) time: Arc<ClusterTime>,
     pub(crate) status: watch::Receiver<NodeStatus>,
     pub(crate) applied: watch::Receiver<LogIndex>,
-    pub(crate) events: Readers,
+    pub(crate) events: EventReader,
     pub(crate) local_addr: SocketAddr,
     pub(crate) request_timeout: Duration,
     /// Asks the node to stop.
@@ -100,7 +100,7 @@ impl<S: StateMachine> std::fmt::Debug for RaftHandle<S> {
 /// entry between the two, the second read times out, or deadlocks if it is
 /// [`read_stale`](RaftHandle::read_stale).
 pub struct ReadGuard<'a, S: StateMachine> {
-    machine: Reading<'a, Machine<S>>,
+    machine: StateReadGuard<'a, Machine<S>>,
 }
 
 impl<S: StateMachine> ReadGuard<'_, S> {
@@ -180,7 +180,7 @@ impl<S: StateMachine> RaftHandle<S> {
             }
             Consistency::AtLeast(index) => {
                 {
-                    let state = self.state_before(deadline).await?;
+                    let state = self.read_lock_until(deadline).await?;
                     if state.applied().index >= index {
                         return Ok(state);
                     }
@@ -189,11 +189,11 @@ impl<S: StateMachine> RaftHandle<S> {
             }
             Consistency::Stale => Ok(()),
         };
-        fresh.map_err(|error| requests.explain(error))?;
-        self.state_before(deadline).await
+        fresh.map_err(|error| requests.refine_read_error(error))?;
+        self.read_lock_until(deadline).await
     }
 
-    async fn state_before(&self, deadline: Instant) -> Result<ReadGuard<'_, S>, ReadError> {
+    async fn read_lock_until(&self, deadline: Instant) -> Result<ReadGuard<'_, S>, ReadError> {
         let lock = &self.shared.machine;
         let checked = |machine| match lock.is_intact(&machine) {
             true => Ok(ReadGuard { machine }),
@@ -318,13 +318,13 @@ impl<S: StateMachine> RaftHandle<S> {
     /// Subscribes to the node's events from now on: elections, changes of members, snapshots.
     #[must_use]
     pub fn events(&self) -> Events {
-        self.shared.events.listen()
+        self.shared.events.subscribe()
     }
 
     /// The last 256 events since the node's start, the newest last.
     #[must_use]
     pub fn recent_events(&self) -> Vec<NodeEvent> {
-        self.shared.events.last()
+        self.shared.events.recent()
     }
 
     /// Adds a node as a learner: it gets the log but has no vote. Works on any node: a follower
@@ -366,7 +366,7 @@ impl<S: StateMachine> RaftHandle<S> {
         timeout: Duration,
     ) -> Result<(), OrderError> {
         let (address, note) = (address.to_owned(), note.to_owned());
-        self.change(Edit::AddLearner { id, address, note }, timeout).await
+        self.change_members(MembershipEdit::AddLearner { id, address, note }, timeout).await
     }
 
     /// Makes a learner a voter as soon as it has caught up. Works on any node and is safe to
@@ -377,7 +377,7 @@ impl<S: StateMachine> RaftHandle<S> {
     /// See [`OrderError`]. [`OrderError::NotCaughtUp`] says what the node still lacked shortly
     /// before the timeout.
     pub async fn promote(&self, id: NodeId, timeout: Duration) -> Result<(), OrderError> {
-        self.change(Edit::Promote(id), timeout).await
+        self.change_members(MembershipEdit::Promote(id), timeout).await
     }
 
     /// Removes a member. If it is the leader, it hands over its leadership. Works on any node and
@@ -387,7 +387,7 @@ impl<S: StateMachine> RaftHandle<S> {
     /// # Errors
     /// See [`OrderError`].
     pub async fn remove_member(&self, id: NodeId, timeout: Duration) -> Result<(), OrderError> {
-        self.change(Edit::Remove(id, None), timeout).await
+        self.change_members(MembershipEdit::Remove(id, None), timeout).await
     }
 
     /// Conditional removal: removes a member, unless the members have changed after this index of
@@ -404,7 +404,7 @@ impl<S: StateMachine> RaftHandle<S> {
         index: LogIndex,
         timeout: Duration,
     ) -> Result<(), OrderError> {
-        self.change(Edit::Remove(id, Some(index)), timeout).await
+        self.change_members(MembershipEdit::Remove(id, Some(index)), timeout).await
     }
 
     /// Changes the membership by joint consensus: makes exactly these members the voters, in one
@@ -417,7 +417,7 @@ impl<S: StateMachine> RaftHandle<S> {
     /// [may have an effect](OrderError::may_have_effect).
     #[doc(alias("change_membership", "joint consensus"))]
     pub async fn set_voters(&self, voters: &[NodeId], timeout: Duration) -> Result<(), OrderError> {
-        self.change(Edit::SetVoters(voters.to_vec()), timeout).await
+        self.change_members(MembershipEdit::SetVoters(voters.to_vec()), timeout).await
     }
 
     /// Transfers leadership to the voter `to`, or without `to` to the voter that has most of the
@@ -432,21 +432,29 @@ impl<S: StateMachine> RaftHandle<S> {
         to: Option<NodeId>,
         timeout: Duration,
     ) -> Result<NodeId, OrderError> {
-        match self.order(&LeaderOrder::Transfer(to), timeout).await? {
-            Done::Leads(leader) => Ok(leader),
+        match self.send_admin(&LeaderRequest::Transfer(to), timeout).await? {
+            AdminOutcome::NewLeader(leader) => Ok(leader),
             // The leader answered another request than this one, so its answer is not to be
             // trusted.
-            Done::Members => Err(OrderError::Unknown),
+            AdminOutcome::MembersChanged => Err(OrderError::Unknown),
         }
     }
 
-    async fn change(&self, edit: Edit, timeout: Duration) -> Result<(), OrderError> {
-        self.order(&LeaderOrder::Change(edit), timeout).await.map(drop)
+    async fn change_members(
+        &self,
+        edit: MembershipEdit,
+        timeout: Duration,
+    ) -> Result<(), OrderError> {
+        self.send_admin(&LeaderRequest::Change(edit), timeout).await.map(drop)
     }
 
-    async fn order(&self, wanted: &LeaderOrder, timeout: Duration) -> Result<Done, OrderError> {
+    async fn send_admin(
+        &self,
+        wanted: &LeaderRequest,
+        timeout: Duration,
+    ) -> Result<AdminOutcome, OrderError> {
         let Shared { requests, orders, identity, .. } = &*self.shared;
-        to_leader(requests, orders, identity, wanted, deadline_in(timeout)).await
+        send_to_leader(requests, orders, identity, wanted, deadline_in(timeout)).await
     }
 
     /// Takes a snapshot on this node now, whether it leads or not.
@@ -469,7 +477,7 @@ impl<S: StateMachine> RaftHandle<S> {
     /// the entries.
     #[doc(alias("purge_log", "compact"))]
     pub async fn forget(&self, timeout: Duration) -> Result<(), OrderError> {
-        self.shared.orders.forget(deadline_in(timeout)).await
+        self.shared.orders.purge_log(deadline_in(timeout)).await
     }
 
     /// The address book: the address and the [metadata](NodeConfig::note) of every node that this
@@ -481,7 +489,7 @@ impl<S: StateMachine> RaftHandle<S> {
         all.map(|(id, entry)| (id, (entry.address, entry.note))).collect()
     }
 
-    /// The address on which the node listens for the other nodes. Useful if [`NodeConfig::listen`]
+    /// The address on which the node listens for the other nodes. Useful if [`NodeConfig::subscribe`]
     /// left the choice of the port to the system.
     #[must_use]
     pub fn local_addr(&self) -> SocketAddr {

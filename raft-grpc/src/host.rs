@@ -13,13 +13,13 @@ use raft_wal::{Disk, OpenError, SharedDisk, SharedDiskStats};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use crate::closing::close_in_time;
+use crate::closing::close_with_timeout;
 use crate::config::NodeConfig;
 use crate::error::StartError;
 use crate::handle::RaftHandle;
 use crate::io::NodeIo;
 use crate::links::network::Network;
-use crate::node::{NodeTask, Recovered, StopTokens, check, introduce};
+use crate::node::{NodeTask, RecoveredGroup, StopTokens, build_identity, check_config};
 use crate::saved_state::SavedState;
 
 /// How long a restarted group waits until its last run has released its files.
@@ -94,7 +94,7 @@ impl Host {
     /// # Errors
     /// The same as for [`start`](Self::start).
     pub async fn start_on(listener: TcpListener, config: NodeConfig) -> Result<Self, StartError> {
-        Self::launch(config, NodeIo::bound_to(listener), SharedDisk::open).await
+        Self::launch(config, NodeIo::from_tcp_listener(listener), SharedDisk::open).await
     }
 
     async fn launch(
@@ -102,12 +102,12 @@ impl Host {
         mut io: NodeIo,
         open: impl FnOnce(&Path) -> Result<SharedDisk, OpenError> + Send + 'static,
     ) -> Result<Self, StartError> {
-        let security = check(&mut config, &mut io)?;
+        let security = check_config(&mut config, &mut io)?;
         let dir = config.data_dir.clone();
         let disk = raft_env::task::spawn_blocking(move || open(&dir)).await;
         let disk = disk.map_err(|error| StartError::Thread(std::io::Error::other(error)))??;
         let listener = io.listen(config.listen)?;
-        let identity = introduce(&config, io, security, disk.directory());
+        let identity = build_identity(&config, io, security, disk.directory());
         let network = Network::new(&identity, listener.local_addr());
         let draining = CancellationToken::new();
         network.serve(listener, draining.clone());
@@ -127,25 +127,25 @@ impl Host {
         group: GroupId,
         machine: S,
     ) -> Result<(RaftHandle<S>, NodeTask), StartError> {
-        let stop_tokens = self.enter(group)?;
+        let stop_tokens = self.register_group(group)?;
         // If the start fails, the group may be started again.
         let unless_started = stop_tokens.stopped.clone().drop_guard();
-        let started = self.bring_to_life(group, stop_tokens, machine).await?;
+        let started = self.boot_group(group, stop_tokens, machine).await?;
         unless_started.disarm();
         Ok(started)
     }
 
-    async fn bring_to_life<S: StateMachine>(
+    async fn boot_group<S: StateMachine>(
         &self,
         group: GroupId,
         stop_tokens: StopTokens,
         machine: S,
     ) -> Result<(RaftHandle<S>, NodeTask), StartError> {
-        let disk = self.disk_of(group).await?;
+        let disk = self.open_group_disk(group).await?;
         let (machine, saved) = SavedState::read(machine, self.config.accept_data_loss).await?;
         let host = self.network.identity.directory();
         let recovered =
-            Recovered::open(&self.config, group, stop_tokens, Some(disk), saved, host).await;
+            RecoveredGroup::open(&self.config, group, stop_tokens, Some(disk), saved, host).await;
         let recovered = recovered.inspect_err(|error| {
             tracing::error!(node = %self.config.id, group = group.0, "cannot start a group: {error}");
         })?;
@@ -155,7 +155,7 @@ impl Host {
 
     /// The disk of a group that does not run. A thread of its last run may still write a snapshot;
     /// this waits until that thread has ended.
-    async fn disk_of(&self, group: GroupId) -> Result<Arc<dyn Disk>, OpenError> {
+    async fn open_group_disk(&self, group: GroupId) -> Result<Arc<dyn Disk>, OpenError> {
         let deadline = Instant::now() + LAST_LIFE_MAX;
         loop {
             match self.disk.group(group) {
@@ -168,7 +168,7 @@ impl Host {
     }
 
     /// Ensures that a group runs only once at a time.
-    fn enter(&self, group: GroupId) -> Result<StopTokens, StartError> {
+    fn register_group(&self, group: GroupId) -> Result<StopTokens, StartError> {
         let mut groups = self.groups();
         if groups.get(&group).is_some_and(|stop_tokens| !stop_tokens.stopped.is_cancelled()) {
             return Err(StartError::GroupRuns(group));
@@ -217,8 +217,8 @@ impl Host {
         for stop_tokens in lives {
             stop_tokens.stopped.cancelled().await;
         }
-        self.network.end().await;
-        if close_in_time(move || drop(self.disk)).await.is_err() {
+        self.network.shutdown().await;
+        if close_with_timeout(move || drop(self.disk)).await.is_err() {
             tracing::error!(node = %self.config.id, "the disk does not answer: it is left as it is");
         }
     }

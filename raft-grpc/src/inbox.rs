@@ -9,16 +9,16 @@ use raft_wal::{Completion, WalError};
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, Sleep, sleep_until};
 use tokio_util::sync::CancellationToken;
+use worker_result::{ResultSender, WorkerResult, result_channel};
 
+use crate::admin::{AdminRequest, ORDERS_MAX};
 use crate::error::Fatal;
-use crate::inbox::news::{News, NewsSender, news};
 use crate::inbox::pending::{Proposal, ReadWaiter};
-use crate::orders::{ORDERS_MAX, Order};
-use crate::queue::{Receiver, Sender, Weigh, queue};
+use crate::queue::{ByteSize, Receiver, Sender, queue};
 
-pub(crate) mod news;
 pub(crate) mod packing;
 pub(crate) mod pending;
+pub(crate) mod worker_result;
 
 /// Completions of log writes. While this queue is full the log's thread waits, but only briefly:
 /// the driver never waits for the log.
@@ -84,8 +84,8 @@ pub(crate) struct Senders {
     pub(crate) peer_progress: mpsc::Sender<(NodeId, Progress)>,
     pub(crate) proposals: Sender<Proposal>,
     pub(crate) reads: mpsc::Sender<Read>,
-    pub(crate) news: NewsSender,
-    pub(crate) orders: mpsc::Sender<Order>,
+    pub(crate) news: ResultSender,
+    pub(crate) orders: mpsc::Sender<AdminRequest>,
 }
 
 /// The receivers of all queues.
@@ -97,16 +97,16 @@ pub(crate) struct Inbox {
     peer_progress: mpsc::Receiver<(NodeId, Progress)>,
     proposals: Receiver<Proposal>,
     reads: mpsc::Receiver<Read>,
-    news: mpsc::Receiver<News>,
-    orders: mpsc::Receiver<Order>,
+    news: mpsc::Receiver<WorkerResult>,
+    orders: mpsc::Receiver<AdminRequest>,
     /// Asks the inbox to refuse new requests.
     draining: CancellationToken,
     takes_requests: bool,
     timer: Pin<Box<Sleep>>,
     /// Keeps every channel open, even if no other sender exists at the moment.
     _peers: (mpsc::Sender<Frame>, mpsc::Sender<NodeId>),
-    _requests: (Sender<Proposal>, mpsc::Sender<Read>, mpsc::Sender<Order>),
-    _news: NewsSender,
+    _requests: (Sender<Proposal>, mpsc::Sender<Read>, mpsc::Sender<AdminRequest>),
+    _news: ResultSender,
 }
 
 /// The lengths of a node's queues. All of them are bounded, for backpressure: excess requests are
@@ -135,14 +135,14 @@ pub struct QueueDepths {
 /// Backpressure: which bulk input the driver takes in this turn. It always takes completions,
 /// applied indexes and timers.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Gate {
+pub(crate) struct InputGate {
     pub(crate) frames: bool,
     pub(crate) proposals: bool,
 }
 
 /// The input of one turn. The buffers are reused.
 #[derive(Default)]
-pub(crate) struct Turn {
+pub(crate) struct InputBatch {
     pub(crate) completions: Vec<Completion>,
     pub(crate) applied: Option<LogIndex>,
     pub(crate) frames: Vec<Frame>,
@@ -150,8 +150,8 @@ pub(crate) struct Turn {
     pub(crate) peer_progress: Vec<(NodeId, Progress)>,
     pub(crate) proposals: Vec<Proposal>,
     pub(crate) reads: Vec<Read>,
-    pub(crate) news: Vec<News>,
-    pub(crate) orders: Vec<Order>,
+    pub(crate) news: Vec<WorkerResult>,
+    pub(crate) orders: Vec<AdminRequest>,
 }
 
 /// Creates the queues.
@@ -165,7 +165,7 @@ pub(crate) fn inbox(
     let (peer_progress_in, peer_progress) = mpsc::channel(PEER_PROGRESS_MAX);
     let (proposals_in, proposals) = queue(PROPOSALS_MAX, PROPOSALS_BYTES_MAX);
     let (reads_in, reads) = mpsc::channel(READS_MAX);
-    let (news_in, news) = news();
+    let (news_in, news) = result_channel();
     let (orders_in, orders) = mpsc::channel(ORDERS_MAX);
     let inbox = Inbox {
         completions,
@@ -218,11 +218,11 @@ impl Inbox {
     ///
     /// # Errors
     /// If the thread of the log or of the state machine has ended.
-    pub(crate) async fn next_turn(
+    pub(crate) async fn next_batch(
         &mut self,
         deadline: Instant,
-        gate: Gate,
-        turn: &mut Turn,
+        gate: InputGate,
+        turn: &mut InputBatch,
     ) -> Result<(), Fatal> {
         let set_to = self.timer.deadline();
         let moved = deadline.max(set_to) - deadline.min(set_to);
@@ -233,7 +233,7 @@ impl Inbox {
         tokio::select! {
             biased;
             completion = self.completions.recv() => {
-                turn.completions.push(completion.ok_or_else(log_ended)?);
+                turn.completions.push(completion.ok_or_else(wal_thread_ended)?);
             }
             // Before `applied`: its thread reports the reason here before it closes that channel.
             news = self.news.recv() => turn.news.extend(news),
@@ -245,21 +245,21 @@ impl Inbox {
             peer = self.gone.recv() => turn.gone.extend(peer),
             proposal = self.proposals.recv(), if is_open && gate.proposals => {
                 turn.proposals.extend(proposal);
-                let_others_come().await;
+                yield_to_batch().await;
             }
             read = self.reads.recv(), if is_open => {
                 turn.reads.extend(read);
-                let_others_come().await;
+                yield_to_batch().await;
             }
             order = self.orders.recv(), if is_open => turn.orders.extend(order),
             () = self.draining.cancelled(), if is_open => self.refuse_requests(),
             () = self.timer.as_mut() => {}
         }
-        self.take_the_rest(gate, turn);
+        self.drain_queues(gate, turn);
         Ok(())
     }
 
-    fn take_the_rest(&mut self, gate: Gate, turn: &mut Turn) {
+    fn drain_queues(&mut self, gate: InputGate, turn: &mut InputBatch) {
         fill(&mut turn.completions, COMPLETIONS_MAX, || self.completions.try_recv().ok());
         if self.applied.has_changed().unwrap_or(false) {
             turn.applied = Some(*self.applied.borrow_and_update());
@@ -275,10 +275,10 @@ impl Inbox {
             return;
         }
         if gate.proposals {
-            let mut bytes: u64 = turn.proposals.iter().map(Weigh::size_bytes).sum();
+            let mut bytes: u64 = turn.proposals.iter().map(ByteSize::size_bytes).sum();
             fill(&mut turn.proposals, PROPOSALS_MAX, || {
                 let next = (bytes < TURN_PROPOSALS_BYTES).then(|| self.proposals.try_recv())?;
-                bytes += next.as_ref().map_or(0, Weigh::size_bytes);
+                bytes += next.as_ref().map_or(0, ByteSize::size_bytes);
                 next
             });
         }
@@ -291,7 +291,7 @@ impl Inbox {
         self.takes_requests = false;
         self.proposals.close();
         while let Some(proposal) = self.proposals.try_recv() {
-            proposal.waiter.send_away();
+            proposal.waiter.reject_for_shutdown();
         }
         self.reads.close();
         self.orders.close();
@@ -302,7 +302,7 @@ impl Inbox {
 }
 
 /// Lets other tasks send their requests first, so that one turn serves them all.
-async fn let_others_come() {
+async fn yield_to_batch() {
     tokio::task::yield_now().await;
 }
 
@@ -316,6 +316,6 @@ fn fill<T>(items: &mut Vec<T>, max: usize, mut next: impl FnMut() -> Option<T>) 
 }
 
 /// The log's thread has ended without reporting a reason.
-fn log_ended() -> Fatal {
+fn wal_thread_ended() -> Fatal {
     Fatal::Disk(WalError::WriterPanicked)
 }

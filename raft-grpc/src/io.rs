@@ -46,12 +46,12 @@ impl NodeIo {
         Self { disk: Some(disk), ..self }
     }
 
-    pub(crate) fn bound_to(listener: TcpListener) -> Self {
+    pub(crate) fn from_tcp_listener(listener: TcpListener) -> Self {
         Self { bound: Some(listener), ..Self::default() }
     }
 
     /// Fills in what a simulation provides, and the address of a port that is bound already.
-    pub(crate) fn complete(&mut self, config: &mut NodeConfig) {
+    pub(crate) fn fill_defaults(&mut self, config: &mut NodeConfig) {
         self.network = self.network.take().or_else(raft_env::net::network);
         let disk = self.disk.take().or_else(|| raft_env::disk(&config.data_dir));
         self.disk = disk.map(raft_wal::with_sticky_errors); // The address book syncs it too.
@@ -90,10 +90,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn sync_of_the_directory_that_failed_for_one_user_fails_for_all() {
+    fn directory_sync_failure_is_sticky() {
         let (disk, id) = (SimDisk::new(1), NodeId::new(1).unwrap());
         let mut io = NodeIo::default().disk(Arc::new(disk.clone()));
-        io.complete(&mut NodeConfig::new("c", id, "d", ([0; 4], 0).into(), [].into()));
+        io.fill_defaults(&mut NodeConfig::new("c", id, "d", ([0; 4], 0).into(), [].into()));
         disk.inject(Fault::Error, 0);
         let shared = io.disk.unwrap();
         assert!(shared.sync_directory().is_err() && shared.sync_directory().is_err());

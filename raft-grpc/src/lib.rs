@@ -111,6 +111,7 @@
 //! each other, so a node listens only on loopback addresses unless [`PeerSecurity::Plaintext`] is
 //! set.
 
+mod admin;
 mod backup;
 mod clock;
 mod closing;
@@ -131,7 +132,6 @@ mod links;
 mod local;
 mod missing_log;
 mod node;
-mod orders;
 mod queue;
 mod requests;
 mod rescue;
@@ -142,6 +142,7 @@ mod status;
 mod telemetry;
 mod trail;
 
+pub use admin::{Lag, OrderError};
 pub use backup::restore_backup;
 pub use config::NodeConfig;
 pub use error::{
@@ -156,7 +157,6 @@ pub use links::peer::PeerLink;
 pub use local::LocalCluster;
 pub use missing_log::MissingLog;
 pub use node::{NodeTask, start, start_on, start_with};
-pub use orders::{Lag, OrderError};
 pub use raft_core::{
     ChangeRefusal, DirectoryId, Event, GroupId, Ignored, Incarnation, LogIndex, LogPosition,
     Membership, NodeId, NodeIdError, PeerPace, PeerStatus, RoleKind, SnapshotId, Status, Term,

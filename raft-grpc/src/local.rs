@@ -118,7 +118,7 @@ impl<S: StateMachine> LocalCluster<S> {
     /// If there is no such node, or it is stopped.
     #[must_use]
     pub fn node(&self, id: NodeId) -> RaftHandle<S> {
-        self.running(id).unwrap_or_else(|| panic!("{id} does not run here")).clone()
+        self.running_handle(id).unwrap_or_else(|| panic!("{id} does not run here")).clone()
     }
 
     /// The handles of all nodes that run, in the order of their ids.
@@ -133,7 +133,7 @@ impl<S: StateMachine> LocalCluster<S> {
         let find = async {
             loop {
                 let named = self.nodes().into_iter().find_map(|node| node.status().raft.leader);
-                let leader = named.and_then(|id| self.running(id));
+                let leader = named.and_then(|id| self.running_handle(id));
                 // The leader itself must know that it leads, too.
                 let leads = |it: &&RaftHandle<S>| it.status().raft.role == RoleKind::Leader;
                 if let Some(leader) = leader.filter(leads) {
@@ -145,7 +145,7 @@ impl<S: StateMachine> LocalCluster<S> {
         tokio::time::timeout(timeout, find).await.ok()
     }
 
-    fn running(&self, id: NodeId) -> Option<&RaftHandle<S>> {
+    fn running_handle(&self, id: NodeId) -> Option<&RaftHandle<S>> {
         let running = self.members.get(&id).and_then(|member| member.running.as_ref());
         running.map(|(handle, _)| handle)
     }

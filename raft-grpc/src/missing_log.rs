@@ -26,7 +26,12 @@ pub struct MissingLog {
 
 impl MissingLog {
     /// Takes the entries after `applied`, up to a command that the state machine does not know.
-    pub(crate) fn of(file: &str, node: &Node, applied: LogIndex, knows: fn(&[u8]) -> bool) -> Self {
+    pub(crate) fn from_node(
+        file: &str,
+        node: &Node,
+        applied: LogIndex,
+        knows: fn(&[u8]) -> bool,
+    ) -> Self {
         let (mut commands, mut last) = (Vec::new(), LogPosition::ZERO);
         for entry in (applied.next().0..).map_while(|index| node.entry(LogIndex(index))) {
             if let Entry { payload: Payload::Command(command), timestamp, .. } = entry {

@@ -17,28 +17,27 @@ use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 use tracing::{Instrument as _, Span};
 
+use crate::admin::AdminSender;
 use crate::clock::{Clock, wall_clock};
 use crate::config::NodeConfig;
 use crate::driver::apply::{Applier, ApplyQueue, Machine};
 use crate::driver::snapshots::Snapshots;
 use crate::driver::{Bootstrap, Driver, DriverState, EventLogger, Watchdog};
-use crate::error::ConfigError;
-use crate::error::{Fatal, StartError, catching};
+use crate::error::{ConfigError, Fatal, StartError, catch_panic};
 use crate::groups::dispatch::GroupEndpoint;
 use crate::handle::{RaftHandle, Shared};
-use crate::inbox::news::NewsSender;
-use crate::inbox::pending::Accepts;
+use crate::inbox::pending::CommandLimits;
+use crate::inbox::worker_result::ResultSender;
 use crate::inbox::{Inbox, Senders, inbox};
 use crate::io::NodeIo;
 use crate::links::address_book::{AddressBook, AddressFile};
 use crate::links::handshake::Identity;
 use crate::links::network::Network;
-use crate::orders::Orders;
 use crate::requests::Requests;
 use crate::saved_state::SavedState;
 use crate::security::Security;
 use crate::state_lock::StateLock;
-use crate::status::{Published, Publisher};
+use crate::status::{Publisher, StatusReceivers};
 use crate::telemetry::meters::{RequestMeters, apply_seconds};
 
 /// The background task of a node. Dropping it does not stop the node.
@@ -87,7 +86,7 @@ pub async fn start_on<S: StateMachine>(
     config: NodeConfig,
     machine: S,
 ) -> Result<(RaftHandle<S>, NodeTask), StartError> {
-    start_with(NodeIo::bound_to(listener), config, machine).await
+    start_with(NodeIo::from_tcp_listener(listener), config, machine).await
 }
 
 /// [`start`] on a network, a listener or a disk of your own.
@@ -99,16 +98,22 @@ pub async fn start_with<S: StateMachine>(
     mut config: NodeConfig,
     machine: S,
 ) -> Result<(RaftHandle<S>, NodeTask), StartError> {
-    let security = check(&mut config, &mut io)?;
+    let security = check_config(&mut config, &mut io)?;
     let (machine, saved) = SavedState::read(machine, config.accept_data_loss).await?;
-    let recovered =
-        Recovered::open(&config, GroupId(0), StopTokens::default(), io.disk.clone(), saved, None)
-            .await?;
+    let recovered = RecoveredGroup::open(
+        &config,
+        GroupId(0),
+        StopTokens::default(),
+        io.disk.clone(),
+        saved,
+        None,
+    )
+    .await?;
     let listener = io.listen(config.listen)?;
     let stages = recovered.start_stages(&config, machine).await?;
 
     // Nothing below can fail.
-    let identity = introduce(&config, io, security, recovered.directory);
+    let identity = build_identity(&config, io, security, recovered.directory);
     let network = Network::new(&identity, listener.local_addr());
     let draining = recovered.stop_tokens.draining.clone();
     let (handle, task) = recovered.run(&config, stages, &network, true);
@@ -127,7 +132,7 @@ pub(crate) struct StopTokens {
 }
 
 /// A group whose log was read, and which does not run yet.
-pub(crate) struct Recovered {
+pub(crate) struct RecoveredGroup {
     group: GroupId,
     stop_tokens: StopTokens,
     clock: Clock,
@@ -148,7 +153,7 @@ pub(crate) struct Recovered {
     snapshot: Option<Snapshot>,
 }
 
-impl Recovered {
+impl RecoveredGroup {
     /// `host` is the directory by which the others know this node if it runs several groups.
     pub(crate) async fn open(
         config: &NodeConfig,
@@ -167,10 +172,10 @@ impl Recovered {
         let dir = config.data_dir.display();
         tracing::info!(node = %config.id, group = group.0, %dir, "recovered: {report:?}");
         let configurations = restored.configurations();
-        tell_members(config, newest(&configurations));
+        log_member_mismatch(config, latest_membership(&configurations));
         let is_empty = restored.is_new();
         let (lost, snapshot) = (restored.lost, restored.snapshot.clone());
-        let mut settings = config.raft(random());
+        let mut settings = config.core_config(random());
         settings.group = group;
         (settings.directory, settings.joined) =
             (host.or(DirectoryId::new(identity.incarnation)), report.joined);
@@ -195,15 +200,15 @@ impl Recovered {
     }
 
     /// From now on this log's members decide which nodes may connect, and which are called.
-    fn enter(&self, config: &NodeConfig, network: &Network) -> Bootstrap {
-        network.identity.update(|admission| {
+    fn join_network(&self, config: &NodeConfig, network: &Network) -> Bootstrap {
+        network.identity.update_admission(|admission| {
             admission.enter(self.group, self.configurations.clone(), self.is_empty);
             admission.on_term(self.group, self.node.status().term);
             if self.joined {
                 admission.mark_joined(self.group);
             }
         });
-        network.links.follow(self.group, newest(&self.configurations));
+        network.links.set_members(self.group, latest_membership(&self.configurations));
         Bootstrap::new(config.founding_patience, self.clock.now(), self.is_empty, self.joined)
     }
 
@@ -225,20 +230,21 @@ impl Recovered {
         network: &Arc<Network>,
         is_alone: bool,
     ) -> (RaftHandle<S>, NodeTask) {
-        let bootstrap = self.enter(config, network);
+        let bootstrap = self.join_network(config, network);
         let Self {
             group, stop_tokens, clock, senders, inbox, applied, wal, mut node, lost, ..
         } = self;
         let StopTokens { draining, stopped } = stop_tokens.clone();
         let Stages { machine, base, apply, snapshots, state_length_min } = stages;
         node.assume_snapshot_length(state_length_min);
-        let orders = Orders::new(senders.orders.clone());
+        let orders = AdminSender::new(senders.orders.clone());
         let (links, identity) = (Arc::clone(&network.links), Arc::clone(&network.identity));
         // A node with a single group has no group label in its metrics.
         let label = (!is_alone).then_some(group);
         let (publisher, published) = Publisher::new(&identity, &node, &links, &wal, lost, label);
-        let Published { status, leadership, events } = published;
-        let accepts = Accepts { command_bytes_max: config.command_bytes_max, knows: S::knows };
+        let StatusReceivers { status, leadership, events } = published;
+        let accepts =
+            CommandLimits { command_bytes_max: config.command_bytes_max, knows: S::knows };
         let requests = Arc::new(Requests {
             id: config.id,
             group,
@@ -254,9 +260,9 @@ impl Recovered {
             meters: RequestMeters::new(),
         });
         let state = DriverState::starting_at(base, config.segment_bytes);
-        let (index, is_full) = (applied.subscribe(), state.full_disk.flag());
+        let (index, is_full) = (applied.subscribe(), state.full_disk.shared_flag());
         let endpoint = GroupEndpoint::new(senders, orders.clone(), accepts, base, index, is_full);
-        network.groups.open(group, endpoint);
+        network.groups.register(group, endpoint);
         let driver = Driver {
             inbox,
             group,
@@ -275,8 +281,8 @@ impl Recovered {
             watchdog: Watchdog::new(config.election_timeout),
             state,
         };
-        let task =
-            Ending { group, stop_tokens, network: Arc::clone(network), is_alone }.spawn(driver);
+        let task = ShutdownParts { group, stop_tokens, network: Arc::clone(network), is_alone }
+            .spawn(driver);
         let shared = Shared {
             time: Arc::clone(&network.links.time),
             machine,
@@ -297,11 +303,14 @@ impl Recovered {
 
 /// Checks the configuration, including the port that is bound already, and the TLS files. Changes
 /// nothing on disk.
-pub(crate) fn check(config: &mut NodeConfig, io: &mut NodeIo) -> Result<Security, StartError> {
-    io.complete(config);
+pub(crate) fn check_config(
+    config: &mut NodeConfig,
+    io: &mut NodeIo,
+) -> Result<Security, StartError> {
+    io.fill_defaults(config);
     config.validate()?;
     let security = Security::open(&config.security, &config.cluster, config.id)?;
-    config.security.warn(config.id);
+    config.security.warn_if_plaintext(config.id);
     Ok(security)
 }
 
@@ -323,10 +332,10 @@ impl<S: StateMachine> Stages<S> {
         store: &SnapshotStore,
         snapshot: Option<Snapshot>,
         applied: watch::Sender<LogIndex>,
-        news: &NewsSender,
+        news: &ResultSender,
     ) -> Result<Self, StartError> {
         let base = snapshot.as_ref().map_or(LogIndex(0), Snapshot::index);
-        let (machine, can_sync) = from_snapshot(machine, store.clone(), snapshot).await?;
+        let (machine, can_sync) = restore_machine(machine, store.clone(), snapshot).await?;
         let machine = Arc::new(StateLock::new(machine));
         let (id, pace) = (config.id, config.snapshot_bytes_per_second_max);
         let applier = Applier {
@@ -345,7 +354,7 @@ impl<S: StateMachine> Stages<S> {
 }
 
 /// Creates the node's identity for the other nodes, and its address book.
-pub(crate) fn introduce(
+pub(crate) fn build_identity(
     config: &NodeConfig,
     io: NodeIo,
     security: Security,
@@ -357,40 +366,40 @@ pub(crate) fn introduce(
         ..Contact::default()
     };
     // A node that does not advertise an address is at the address in the others' configurations.
-    let now = config.told_address().map(|_| wall_clock().0);
+    let now = config.advertised_address().map(|_| wall_clock().0);
     let file = AddressFile::new(&config.data_dir, io.disk);
     let book = AddressBook::open(file, config.id, contact, &config.peers, now);
     Arc::new(
         Identity::new(config.cluster.clone(), config.id, incarnation, book, security)
-            .on(io.network),
+            .with_network(io.network),
     )
 }
 
 /// Restores the state machine from the snapshot that the node starts from, if there is one and the
 /// state machine does not have it on its own disk. Also returns whether it can sync.
-async fn from_snapshot<S: StateMachine>(
+async fn restore_machine<S: StateMachine>(
     state: S,
     store: SnapshotStore,
     snapshot: Option<Snapshot>,
 ) -> Result<(Machine<S>, bool), StartError> {
     let start = move || {
         let machine = Machine::start(state, &store, snapshot.as_ref())?;
-        let can_sync = catching("sync", || machine.state.sync().is_some())?;
+        let can_sync = catch_panic("sync", || machine.state.sync().is_some())?;
         Ok((machine, can_sync))
     };
     let started = spawn_blocking(start).await;
     let started = started.map_err(|error| StartError::Thread(std::io::Error::other(error)))?;
-    started.map_err(StartError::of_machine)
+    started.map_err(StartError::from_state_machine)
 }
 
-fn newest(configurations: &[(LogIndex, Membership)]) -> &Membership {
+fn latest_membership(configurations: &[(LogIndex, Membership)]) -> &Membership {
     &configurations[configurations.len() - 1].1
 }
 
 /// Logs when the configured peers differ from the members in the log. The configuration cannot
 /// change the members, but an operator may believe that it does.
-fn tell_members(config: &NodeConfig, members: &Membership) {
-    let configured: Vec<NodeId> = config.first_members().collect();
+fn log_member_mismatch(config: &NodeConfig, members: &Membership) {
+    let configured: Vec<NodeId> = config.initial_members().collect();
     if !members.nodes().eq(configured.iter().copied()) {
         let configured: Vec<String> = configured.iter().map(ToString::to_string).collect();
         let configured = configured.join(" ");
@@ -403,7 +412,7 @@ fn tell_members(config: &NodeConfig, members: &Membership) {
 }
 
 pub(crate) fn configured_members(config: &NodeConfig) -> Result<Membership, StartError> {
-    let members = Membership::new(config.first_members());
+    let members = Membership::new(config.initial_members());
     Ok(members.map_err(|_| ConfigError {
         field: "peers",
         value: "{}".into(),
@@ -444,7 +453,7 @@ async fn open_log(
 }
 
 /// The parts of a node that must be stopped in order.
-struct Ending {
+struct ShutdownParts {
     group: GroupId,
     stop_tokens: StopTokens,
     network: Arc<Network>,
@@ -452,7 +461,7 @@ struct Ending {
     is_alone: bool,
 }
 
-impl Ending {
+impl ShutdownParts {
     /// Starts the driver and its supervisor. Not generic, so that both are compiled only once.
     fn spawn(self, driver: Driver) -> JoinHandle<Result<(), Fatal>> {
         // Adds the group to the program's log lines.
@@ -477,9 +486,9 @@ impl Ending {
         if !matches!(end, Err(Fatal::Disk(WalError::Missing { .. }))) {
             self.stop_tokens.draining.cancel();
         }
-        self.network.groups.close(self.group);
+        self.network.groups.unregister(self.group);
         if self.is_alone {
-            self.network.end().await;
+            self.network.shutdown().await;
         } else {
             self.network.leave_group(self.group);
         }

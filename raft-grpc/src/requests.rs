@@ -15,17 +15,17 @@ use tracing::Instrument as _;
 use crate::cluster_time::ClusterTime;
 use crate::error::{NotApplied, ProposeError, ReadError};
 use crate::inbox::Read;
-use crate::inbox::pending::{Accepts, Answer, Applied, Failure, Proposal, ReadFailure};
+use crate::inbox::pending::{Answer, Applied, CommandLimits, Failure, Proposal, ReadFailure};
 use crate::links::forward::Forwarders;
 use crate::missing_log::MissingLog;
-use crate::queue::{Refused, Sender};
+use crate::queue::{SendError, Sender};
 use crate::status::Leadership;
 use crate::telemetry::meters::RequestMeters;
 use crate::trail;
 
-mod orders;
+mod admin;
 
-pub(crate) use orders::to_leader;
+pub(crate) use admin::send_to_leader;
 
 /// The bounds of the exponential backoff between attempts to find a leader during an election.
 pub(crate) const PAUSE_MIN: Duration = Duration::from_millis(10);
@@ -41,7 +41,7 @@ pub(crate) struct Requests {
     pub(crate) forwarders: Arc<Forwarders>,
     pub(crate) leadership: watch::Receiver<Leadership>,
     pub(crate) time: Arc<ClusterTime>,
-    pub(crate) accepts: Accepts,
+    pub(crate) accepts: CommandLimits,
     /// Cancelled when the node refuses new requests.
     pub(crate) draining: CancellationToken,
     /// Set when the driver has ended because the files of its log are missing.
@@ -52,36 +52,36 @@ pub(crate) struct Requests {
 
 /// Why no leader can be asked.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Nobody {
+pub(crate) enum LeaderUnavailable {
     NoLeader,
     NotAMember,
     ShuttingDown,
 }
 
-impl From<Nobody> for ProposeError {
-    fn from(why: Nobody) -> Self {
+impl From<LeaderUnavailable> for ProposeError {
+    fn from(why: LeaderUnavailable) -> Self {
         match why {
-            Nobody::NoLeader => NotApplied::NoLeader.into(),
-            Nobody::NotAMember => NotApplied::NotAMember.into(),
-            Nobody::ShuttingDown => NotApplied::ShuttingDown.into(),
+            LeaderUnavailable::NoLeader => NotApplied::NoLeader.into(),
+            LeaderUnavailable::NotAMember => NotApplied::NotAMember.into(),
+            LeaderUnavailable::ShuttingDown => NotApplied::ShuttingDown.into(),
         }
     }
 }
 
-impl From<Nobody> for ReadError {
-    fn from(why: Nobody) -> Self {
+impl From<LeaderUnavailable> for ReadError {
+    fn from(why: LeaderUnavailable) -> Self {
         match why {
-            Nobody::NoLeader => Self::NoLeader,
-            Nobody::NotAMember => Self::NotAMember,
-            Nobody::ShuttingDown => Self::ShuttingDown,
+            LeaderUnavailable::NoLeader => Self::NoLeader,
+            LeaderUnavailable::NotAMember => Self::NotAMember,
+            LeaderUnavailable::ShuttingDown => Self::ShuttingDown,
         }
     }
 }
 
 /// Counts a request as in flight until it is dropped.
-struct InFlight<'a>(&'a AtomicUsize);
+struct InFlightGuard<'a>(&'a AtomicUsize);
 
-impl Drop for InFlight<'_> {
+impl Drop for InFlightGuard<'_> {
     fn drop(&mut self) {
         self.0.fetch_sub(1, Ordering::AcqRel);
     }
@@ -93,19 +93,19 @@ impl Requests {
         self.in_flight.load(Ordering::Acquire)
     }
 
-    fn enter(&self) -> Result<InFlight<'_>, Nobody> {
+    fn begin_request(&self) -> Result<InFlightGuard<'_>, LeaderUnavailable> {
         // Incremented before the check, so that a stopping node either sees the request or the
         // request fails.
         self.in_flight.fetch_add(1, Ordering::AcqRel);
-        let in_flight = InFlight(&self.in_flight);
+        let in_flight = InFlightGuard(&self.in_flight);
         if self.draining.is_cancelled() || self.missing_log.get().is_some() {
-            return Err(Nobody::ShuttingDown);
+            return Err(LeaderUnavailable::ShuttingDown);
         }
         Ok(in_flight)
     }
 
     /// Gives the reason if a read failed because the driver has ended without its log.
-    pub(crate) fn explain(&self, error: ReadError) -> ReadError {
+    pub(crate) fn refine_read_error(&self, error: ReadError) -> ReadError {
         match error {
             ReadError::ShuttingDown if self.missing_log.get().is_some() => ReadError::LogMissing,
             error => error,
@@ -119,8 +119,9 @@ impl Requests {
         deadline: Instant,
     ) -> Result<Applied, ProposeError> {
         let begin = Instant::now();
-        let trail = trail::proposal(self.id, command.len());
-        let outcome = self.propose_somewhere(command, deadline).instrument(trail.clone()).await;
+        let trail = trail::proposal_span(self.id, command.len());
+        let outcome =
+            self.propose_with_redirects(command, deadline).instrument(trail.clone()).await;
         let outcome = outcome.map_err(|error| match error {
             ProposeError::NotApplied(NotApplied::ShuttingDown)
                 if self.missing_log.get().is_some() =>
@@ -129,24 +130,24 @@ impl Requests {
             }
             error => error,
         });
-        trail::answered(&trail, &outcome);
-        self.meters.proposed(begin.elapsed(), &outcome);
+        trail::log_answered(&trail, &outcome);
+        self.meters.record_proposal(begin.elapsed(), &outcome);
         outcome
     }
 
-    async fn propose_somewhere(
+    async fn propose_with_redirects(
         &self,
         command: Bytes,
         deadline: Instant,
     ) -> Result<Applied, ProposeError> {
         self.accepts.check(&command)?;
-        let _in_flight = self.enter()?;
+        let _in_flight = self.begin_request()?;
         let mut pause = PAUSE_MIN;
         let mut redirected = None;
         loop {
             let leader = match redirected {
                 Some(leader) => leader,
-                None => self.leader_before(deadline).await?,
+                None => self.wait_for_leader(deadline).await?,
             };
             let hint = match self.propose_at(leader, command.clone(), deadline).await {
                 Ok(applied) => return Ok(applied),
@@ -157,18 +158,18 @@ impl Requests {
             // Follows one hint at once, but no second one: if two nodes name each other, both lag.
             redirected = hint.filter(|_| redirected.is_none());
             if redirected.is_none() {
-                self.pause(&mut pause, deadline).await?;
+                self.back_off(&mut pause, deadline).await?;
             }
         }
     }
 
     async fn propose_at(&self, leader: NodeId, command: Bytes, deadline: Instant) -> Answer {
-        trail::asks(leader);
+        trail::log_sent_to(leader);
         let (proposal, ticket) = Proposal::local(command);
         if leader == self.id {
             self.proposals.try_send(proposal).map_err(|refused| match refused {
-                Refused::Full(_) => Failure::from(NotApplied::Busy),
-                Refused::Closed(_) => NotApplied::ShuttingDown.into(),
+                SendError::Full(_) => Failure::from(NotApplied::Busy),
+                SendError::Closed(_) => NotApplied::ShuttingDown.into(),
             })?;
         } else {
             self.forwarders.forward(self.group, leader, proposal)?;
@@ -183,21 +184,21 @@ impl Requests {
         consistency: Consistency,
         deadline: Instant,
     ) -> Result<(), ReadError> {
-        let _in_flight = self.enter()?;
+        let _in_flight = self.begin_request()?;
         let begin = Instant::now();
         let mut pause = PAUSE_MIN;
         loop {
             self.refuse_if_removed()?;
-            match self.ask_to_read(consistency, deadline).await? {
+            match self.submit_read(consistency, deadline).await? {
                 Ok(()) => {
-                    self.meters.read(begin.elapsed());
+                    self.meters.record_read(begin.elapsed());
                     return Ok(());
                 }
                 Err(ReadFailure::Busy) => return Err(ReadError::Busy),
                 Err(ReadFailure::NoLeader) => {}
             }
-            self.leader_before(deadline).await?;
-            self.pause(&mut pause, deadline).await?;
+            self.wait_for_leader(deadline).await?;
+            self.back_off(&mut pause, deadline).await?;
         }
     }
 
@@ -207,13 +208,13 @@ impl Requests {
         index: LogIndex,
         deadline: Instant,
     ) -> Result<(), ReadError> {
-        let _in_flight = self.enter()?;
+        let _in_flight = self.begin_request()?;
         self.refuse_if_removed()?; // A removed node gets no more entries.
-        let answer = self.ask_to_read(Consistency::AtLeast(index), deadline).await?;
+        let answer = self.submit_read(Consistency::AtLeast(index), deadline).await?;
         answer.map_err(|_| ReadError::Busy) // This read does not need the leader.
     }
 
-    async fn ask_to_read(
+    async fn submit_read(
         &self,
         consistency: Consistency,
         deadline: Instant,
@@ -238,14 +239,18 @@ impl Requests {
 
     /// Fails if this node was removed. Such a node still knows its last leader, but no longer hears
     /// from it.
-    fn refuse_if_removed(&self) -> Result<(), Nobody> {
+    fn refuse_if_removed(&self) -> Result<(), LeaderUnavailable> {
         let Leadership { leader, is_left_out, is_gone } = *self.leadership.borrow();
-        let is_led = leader.is_some_and(|leader| leader == self.id || self.time.hears(leader));
-        if is_gone || is_left_out && !is_led { Err(Nobody::NotAMember) } else { Ok(()) }
+        let is_led =
+            leader.is_some_and(|leader| leader == self.id || self.time.has_recent_message(leader));
+        if is_gone || is_left_out && !is_led { Err(LeaderUnavailable::NotAMember) } else { Ok(()) }
     }
 
     /// Returns the known leader, or waits for one until `deadline`.
-    pub(crate) async fn leader_before(&self, deadline: Instant) -> Result<NodeId, Nobody> {
+    pub(crate) async fn wait_for_leader(
+        &self,
+        deadline: Instant,
+    ) -> Result<NodeId, LeaderUnavailable> {
         self.refuse_if_removed()?;
         let known = self.leadership.borrow().leader;
         if let Some(leader) = known {
@@ -256,29 +261,29 @@ impl Requests {
         tokio::select! {
             known = leadership.wait_for(is_settled) => {
                 // The sender is dropped only when the node has ended.
-                let known = known.map_err(|_| Nobody::ShuttingDown)?;
-                known.leader.ok_or(Nobody::NotAMember)
+                let known = known.map_err(|_| LeaderUnavailable::ShuttingDown)?;
+                known.leader.ok_or(LeaderUnavailable::NotAMember)
             }
-            () = self.draining.cancelled() => Err(Nobody::ShuttingDown),
-            () = tokio::time::sleep_until(deadline) => Err(Nobody::NoLeader),
+            () = self.draining.cancelled() => Err(LeaderUnavailable::ShuttingDown),
+            () = tokio::time::sleep_until(deadline) => Err(LeaderUnavailable::NoLeader),
         }
     }
 
     /// Backoff: pauses during an election, but ends the pause as soon as the leader changes.
-    pub(crate) async fn pause(
+    pub(crate) async fn back_off(
         &self,
         pause: &mut Duration,
         deadline: Instant,
-    ) -> Result<(), Nobody> {
+    ) -> Result<(), LeaderUnavailable> {
         let mut leadership = self.leadership.clone();
         leadership.mark_unchanged();
         let until = (Instant::now() + *pause).min(deadline);
         *pause = (*pause * 2).min(PAUSE_MAX);
         tokio::select! {
-            changed = leadership.changed() => changed.map_err(|_| Nobody::ShuttingDown)?,
-            () = self.draining.cancelled() => return Err(Nobody::ShuttingDown),
+            changed = leadership.changed() => changed.map_err(|_| LeaderUnavailable::ShuttingDown)?,
+            () = self.draining.cancelled() => return Err(LeaderUnavailable::ShuttingDown),
             () = tokio::time::sleep_until(until) => {}
         }
-        if Instant::now() < deadline { Ok(()) } else { Err(Nobody::NoLeader) }
+        if Instant::now() < deadline { Ok(()) } else { Err(LeaderUnavailable::NoLeader) }
     }
 }

@@ -17,7 +17,7 @@ use raft_state_machine::{Capture, StateMachine, SyncState};
 use raft_wal::{OpenError, Opened};
 
 use crate::clock::wall_clock;
-use crate::error::{Fatal, StartError, catching};
+use crate::error::{Fatal, StartError, catch_panic};
 
 /// The content of the file. The node stores no state that consists of these bytes.
 pub(crate) const MARKER: &[u8] = b"raft-grpc: the state is on the disk of the state machine\n";
@@ -36,16 +36,16 @@ pub(crate) struct Captured {
 }
 
 impl Captured {
-    pub(crate) fn of<S: StateMachine>(state: &S) -> Result<Self, Fatal> {
-        let copy = catching("snapshot", || state.snapshot())?;
-        Ok(Self { copy, sync: catching("sync", || state.sync())? })
+    pub(crate) fn from_state<S: StateMachine>(state: &S) -> Result<Self, Fatal> {
+        let copy = catch_panic("snapshot", || state.snapshot())?;
+        Ok(Self { copy, sync: catch_panic("sync", || state.sync())? })
     }
 
     /// Makes the state durable as of `index` if the state machine can do that, and returns what to
     /// write, and whether that is the state: it is if a copy is `wanted` or necessary.
     pub(crate) fn sync(self, index: LogIndex, wanted: bool) -> Result<(Capture, bool), Fatal> {
         let Some(sync) = self.sync else { return Ok((self.copy, true)) };
-        let saved = catching("sync", sync)?.map_err(Fatal::State)?;
+        let saved = catch_panic("sync", sync)?.map_err(Fatal::State)?;
         if wanted || saved.index < index {
             return Ok((self.copy, true));
         }
@@ -54,7 +54,7 @@ impl Captured {
 }
 
 /// Refuses to restore a marker: the files of the state machine are gone, or older than the log.
-pub(crate) fn check_content(id: SnapshotId) -> Result<(), Fatal> {
+pub(crate) fn reject_marker(id: SnapshotId) -> Result<(), Fatal> {
     if !is_marker(id) {
         return Ok(());
     }
@@ -80,14 +80,14 @@ impl SavedState {
         accept_data_loss: bool,
     ) -> Result<(S, Self), StartError> {
         let read = raft_env::task::spawn_blocking(move || {
-            let position = catching("saved", || state.try_saved())?.map_err(Fatal::State)?;
+            let position = catch_panic("saved", || state.try_saved())?.map_err(Fatal::State)?;
             let cluster = saved_cluster(&state)?;
             let may_replace = accept_data_loss && position != LogPosition::ZERO;
-            let replacement = may_replace.then(|| Captured::of(&state)).transpose()?;
+            let replacement = may_replace.then(|| Captured::from_state(&state)).transpose()?;
             Ok((state, Self { position, cluster, replacement }))
         });
         let read = read.await.map_err(|error| StartError::Thread(io::Error::other(error)))?;
-        read.map_err(StartError::of_machine)
+        read.map_err(StartError::from_state_machine)
     }
 
     /// Opens the log of `node`, so that it can continue this state. `host` is the id of its
@@ -102,7 +102,7 @@ impl SavedState {
         let opened = open()?;
         let directory = host.or(DirectoryId::new(opened.identity.incarnation));
         self.check_cluster(node, directory, &opened.restored).map_err(StartError::State)?;
-        let Some(base) = self.beyond_log(node, &opened.restored) else {
+        let Some(base) = self.base_beyond_log(node, &opened.restored) else {
             if opened.restored.is_new() && self.position != LogPosition::ZERO {
                 return refuse(
                     "the log is new, and they belong to another log, or the power failed before the \
@@ -143,7 +143,7 @@ impl SavedState {
 
     /// The base of a log that continues this state, if the log of an only voter has lost entries
     /// that the state reflects. Any other node gets them from the leader.
-    fn beyond_log(&self, node: NodeId, log: &Restored) -> Option<LogBase> {
+    fn base_beyond_log(&self, node: NodeId, log: &Restored) -> Option<LogBase> {
         let (membership_index, membership) = log.configurations().pop()?;
         let at_base = (log.base.position, log.base.timestamp);
         let (last, latest) = log.entries.last().map_or(at_base, |it| (it.position(), it.timestamp));
@@ -175,7 +175,7 @@ fn is_only_voter(members: &Membership, node: NodeId) -> bool {
 }
 
 pub(crate) fn saved_cluster<S: StateMachine>(state: &S) -> Result<Option<DirectoryId>, Fatal> {
-    catching("saved_cluster", || state.saved_cluster())?.map_err(Fatal::State)
+    catch_panic("saved_cluster", || state.saved_cluster())?.map_err(Fatal::State)
 }
 
 /// Refuses files that have `saved` another id than that of the log. Files without one are adopted.
@@ -193,10 +193,11 @@ pub(crate) fn check_cluster(
 }
 
 fn store_snapshot(log: &Opened, base: LogBase, state: Captured) -> Result<(), StartError> {
-    let (capture, _) = state.sync(base.position.index, false).map_err(StartError::of_machine)?;
+    let (capture, _) =
+        state.sync(base.position.index, false).map_err(StartError::from_state_machine)?;
     let mut writer = log.wal.snapshots().create(base).map_err(OpenError::from)?;
-    let written = catching("its capture", || capture.write(&mut writer));
-    written.map_err(StartError::of_machine)?.map_err(StartError::State)?;
+    let written = catch_panic("its capture", || capture.write(&mut writer));
+    written.map_err(StartError::from_state_machine)?.map_err(StartError::State)?;
     writer.finish().map_err(OpenError::from)?;
     Ok(())
 }

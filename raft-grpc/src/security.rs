@@ -79,7 +79,7 @@ impl TlsFiles {
             let value = format!("{cluster:?}");
             return Err(ConfigError { field: "cluster", value, rule });
         }
-        Ok(name_of(cluster, node))
+        Ok(dns_name(cluster, node))
     }
 
     /// Checks whether a node would start with these files. A certificate that is expired or not
@@ -90,12 +90,12 @@ impl TlsFiles {
     pub fn check(&self, cluster: &str, node: NodeId) -> Result<(), TlsError> {
         let name = Self::node_name(cluster, node);
         let name = name.map_err(|why| self.unusable_certificate(why.to_string()))?;
-        Credentials::load(&followed_files::read_all(&self.all())?, &name)?;
+        Credentials::load(&followed_files::read_all(&self.paths())?, &name)?;
         Ok(())
     }
 
     /// The paths in the order that [`Credentials::load`] expects.
-    fn all(&self) -> Vec<PathBuf> {
+    fn paths(&self) -> Vec<PathBuf> {
         vec![self.ca.clone(), self.certificate.clone(), self.key.clone()]
     }
 
@@ -105,7 +105,7 @@ impl TlsFiles {
 }
 
 /// The DNS name of a node. The cluster's name must be valid in certificates.
-fn name_of(cluster: &str, node: NodeId) -> String {
+fn dns_name(cluster: &str, node: NodeId) -> String {
     format!("{node}.{cluster}.{DOMAIN}")
 }
 
@@ -129,7 +129,7 @@ impl PeerSecurity {
     }
 
     /// Logs a warning if the node runs without TLS.
-    pub(crate) fn warn(&self, node: NodeId) {
+    pub(crate) fn warn_if_plaintext(&self, node: NodeId) {
         match self {
             Self::Tls(_) => {}
             Self::PlaintextOnLoopback => tracing::warn!(
@@ -196,7 +196,7 @@ pub(crate) struct CertificateNames(Vec<String>);
 const NAMES_SHOWN_MAX: usize = 4;
 
 impl CertificateNames {
-    pub(crate) fn of(certificate: &rustls::pki_types::CertificateDer<'_>) -> Self {
+    pub(crate) fn from_certificate(certificate: &rustls::pki_types::CertificateDer<'_>) -> Self {
         // A certificate that cannot be parsed has no names.
         let names = webpki::EndEntityCert::try_from(certificate)
             .map(|certificate| certificate.valid_dns_names().map(str::to_owned).collect());
@@ -204,7 +204,7 @@ impl CertificateNames {
     }
 
     /// Whether exactly this name is among them. A wildcard matches only itself.
-    pub(crate) fn contain(&self, name: &str) -> bool {
+    pub(crate) fn contains(&self, name: &str) -> bool {
         self.0.iter().any(|own| own.eq_ignore_ascii_case(name))
     }
 }

@@ -26,11 +26,11 @@ pub(crate) struct StateLock<T> {
     /// The writer has left the value half changed.
     is_broken: AtomicBool,
     released: Notify,
-    turns: Mutex<Turns>,
+    turns: Mutex<Fairness>,
 }
 
 #[derive(Default)]
-struct Turns {
+struct Fairness {
     /// Each waiting reader holds a sender, so the channel closes when all have had their turn.
     waiting: Option<(mpsc::Sender<()>, mpsc::Receiver<()>)>,
     writer_since: Option<Instant>,
@@ -39,9 +39,9 @@ struct Turns {
 const TAKEN: &str = "the state machine must not be used after `take_state`";
 
 /// Read access.
-pub(crate) struct Reading<'a, T>(RwLockReadGuard<'a, Option<T>>);
+pub(crate) struct StateReadGuard<'a, T>(RwLockReadGuard<'a, Option<T>>);
 
-impl<T> Deref for Reading<'_, T> {
+impl<T> Deref for StateReadGuard<'_, T> {
     type Target = T;
 
     fn deref(&self) -> &T {
@@ -50,29 +50,29 @@ impl<T> Deref for Reading<'_, T> {
 }
 
 /// Write access. Wakes the waiting readers when it is dropped, also by a panic.
-pub(crate) struct Writing<'a, T> {
+pub(crate) struct StateWriteGuard<'a, T> {
     value: RwLockWriteGuard<'a, Option<T>>,
     /// After `value`, so that the lock is free when they wake.
-    _wake: Wake<'a>,
+    _wake: WakeOnDrop<'a>,
     is_broken: &'a AtomicBool,
 }
 
-impl<T> Writing<'_, T> {
+impl<T> StateWriteGuard<'_, T> {
     /// Notes that the value is half changed.
-    pub(crate) fn fail(self) {
+    pub(crate) fn poison(self) {
         self.is_broken.store(true, Ordering::Relaxed);
     }
 }
 
-struct Wake<'a>(&'a Notify);
+struct WakeOnDrop<'a>(&'a Notify);
 
-impl Drop for Wake<'_> {
+impl Drop for WakeOnDrop<'_> {
     fn drop(&mut self) {
         self.0.notify_waiters();
     }
 }
 
-impl<T> Deref for Writing<'_, T> {
+impl<T> Deref for StateWriteGuard<'_, T> {
     type Target = T;
 
     fn deref(&self) -> &T {
@@ -80,7 +80,7 @@ impl<T> Deref for Writing<'_, T> {
     }
 }
 
-impl<T> DerefMut for Writing<'_, T> {
+impl<T> DerefMut for StateWriteGuard<'_, T> {
     fn deref_mut(&mut self) -> &mut T {
         self.value.as_mut().expect(TAKEN)
     }
@@ -106,12 +106,12 @@ impl<T> StateLock<T> {
     }
 
     /// Whether the value is still there, and no writer has panicked or failed.
-    pub(crate) fn is_intact(&self, value: &Reading<'_, T>) -> bool {
+    pub(crate) fn is_intact(&self, value: &StateReadGuard<'_, T>) -> bool {
         value.0.is_some() && !self.value.is_poisoned() && !self.is_broken.load(Ordering::Relaxed)
     }
 
     /// Waits until no writer has the lock or waits for it.
-    pub(crate) async fn read(&self) -> Reading<'_, T> {
+    pub(crate) async fn read(&self) -> StateReadGuard<'_, T> {
         loop {
             let released = self.released.notified();
             let _place = self.turns().waiting.get_or_insert_with(mpsc::channel).0.clone();
@@ -125,27 +125,31 @@ impl<T> StateLock<T> {
         }
     }
 
-    pub(crate) fn try_read(&self) -> Option<Reading<'_, T>> {
-        unless_locked(self.value.try_read()).map(Reading)
+    pub(crate) fn try_read(&self) -> Option<StateReadGuard<'_, T>> {
+        unless_locked(self.value.try_read()).map(StateReadGuard)
     }
 
-    pub(crate) fn blocking_read(&self) -> Reading<'_, T> {
-        Reading(sync::read(&self.value))
+    pub(crate) fn blocking_read(&self) -> StateReadGuard<'_, T> {
+        StateReadGuard(sync::read(&self.value))
     }
 
-    pub(crate) fn try_write(&self) -> Option<Writing<'_, T>> {
+    pub(crate) fn try_write(&self) -> Option<StateWriteGuard<'_, T>> {
         let value = unless_locked(self.value.try_write())?;
-        Some(Writing { value, _wake: Wake(&self.released), is_broken: &self.is_broken })
+        Some(StateWriteGuard {
+            value,
+            _wake: WakeOnDrop(&self.released),
+            is_broken: &self.is_broken,
+        })
     }
 
-    pub(crate) fn blocking_write(&self) -> Writing<'_, T> {
-        self.let_readers_in();
+    pub(crate) fn blocking_write(&self) -> StateWriteGuard<'_, T> {
+        self.yield_to_readers();
         let value = sync::write(&self.value);
-        Writing { value, _wake: Wake(&self.released), is_broken: &self.is_broken }
+        StateWriteGuard { value, _wake: WakeOnDrop(&self.released), is_broken: &self.is_broken }
     }
 
     /// A writer with a backlog takes the lock again long before a woken task runs.
-    fn let_readers_in(&self) {
+    fn yield_to_readers(&self) {
         let mut turns = self.turns();
         let is_due = turns.writer_since.is_none_or(|since| since.elapsed() >= WRITERS_TURN);
         let Some((own, readers)) = turns.waiting.take_if(|_| is_due) else { return };
@@ -154,7 +158,7 @@ impl<T> StateLock<T> {
         self.turns().writer_since = Some(Instant::now());
     }
 
-    fn turns(&self) -> MutexGuard<'_, Turns> {
+    fn turns(&self) -> MutexGuard<'_, Fairness> {
         self.turns.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -169,7 +173,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn reader_that_is_no_longer_polled_does_not_stop_the_writer() {
+    fn unpolled_reader_does_not_block_writer() {
         let lock = StateLock::new(0);
         let writing = lock.blocking_write();
         let mut read = pin!(lock.read());
@@ -180,7 +184,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn reader_behind_a_writer_with_an_endless_backlog_gets_its_turn() {
+    async fn busy_writer_does_not_starve_reader() {
         let lock = Arc::new(StateLock::new(0_u64));
         let backlog = Arc::downgrade(&lock);
         let writer = std::thread::spawn(move || {

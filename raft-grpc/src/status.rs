@@ -13,8 +13,8 @@ use crate::inbox::QueueDepths;
 use crate::links::handshake::Identity;
 use crate::links::peer::Links;
 use crate::links::peer::PeerLink;
-use crate::telemetry::events::{Chronicle, Readers, chronicle};
-use crate::telemetry::meters::{StatusGauges, forgetful_peers, missing_logs};
+use crate::telemetry::events::{EventBuffer, EventReader, event_buffer};
+use crate::telemetry::meters::{StatusGauges, missing_logs, peers_lost_entries};
 
 /// The last published status of a node and its links. It is published at once when the role, the
 /// term or the leader changes, and otherwise at most ten milliseconds late.
@@ -121,7 +121,7 @@ pub struct LogStatus {
 }
 
 impl LogStatus {
-    fn of(wal: &Wal, lost: LogPosition, status: &Status) -> Self {
+    fn from_wal(wal: &Wal, lost: LogPosition, status: &Status) -> Self {
         let limping_until = (status.last < lost).then_some(lost);
         let backlog_bytes = wal.backlog_bytes();
         Self { space: wal.space(), limping_until, backlog_bytes, stats: wal.stats() }
@@ -150,10 +150,10 @@ pub(crate) struct Leadership {
 }
 
 /// The receivers of the status, the leader and the events.
-pub(crate) struct Published {
+pub(crate) struct StatusReceivers {
     pub(crate) status: watch::Receiver<NodeStatus>,
     pub(crate) leadership: watch::Receiver<Leadership>,
-    pub(crate) events: Readers,
+    pub(crate) events: EventReader,
 }
 
 /// The senders of the status, the leader and the events.
@@ -164,7 +164,7 @@ pub(crate) struct Publisher {
     lost: LogPosition,
     status: watch::Sender<NodeStatus>,
     leadership: watch::Sender<Leadership>,
-    chronicle: Chronicle,
+    chronicle: EventBuffer,
     gauges: StatusGauges,
     is_urgent: bool,
     last: Moment,
@@ -180,9 +180,9 @@ impl Publisher {
         wal: &Wal,
         lost: LogPosition,
         label: Option<GroupId>,
-    ) -> (Self, Published) {
+    ) -> (Self, StatusReceivers) {
         let raft = node.status();
-        let log = LogStatus::of(wal, lost, &raft);
+        let log = LogStatus::from_wal(wal, lost, &raft);
         let (status, watch_status) = watch::channel(NodeStatus {
             raft,
             cluster: identity.cluster.clone(),
@@ -195,7 +195,7 @@ impl Publisher {
             log,
             queues: QueueDepths::default(),
         });
-        let (chronicle, events) = chronicle();
+        let (chronicle, events) = event_buffer();
         let (leadership, watch_leadership) = watch::channel(Leadership::default());
         let publisher = Self {
             id: identity.id,
@@ -209,9 +209,10 @@ impl Publisher {
             due: None,
         };
         let peers = links.statuses();
-        publisher.tell_links(&peers);
+        publisher.report_link_changes(&peers);
         publisher.status.send_modify(|status| status.peers = peers);
-        let published = Published { status: watch_status, leadership: watch_leadership, events };
+        let published =
+            StatusReceivers { status: watch_status, leadership: watch_leadership, events };
         (publisher, published)
     }
 
@@ -221,7 +222,7 @@ impl Publisher {
     }
 
     /// When [`publish`](Self::publish) must be called again at the latest.
-    pub(crate) fn due(&self) -> Moment {
+    pub(crate) fn next_due(&self) -> Moment {
         self.due.unwrap_or(Moment::FAR_FUTURE)
     }
 
@@ -239,7 +240,7 @@ impl Publisher {
     pub(crate) fn set_stall(&self, stall: Option<Stall>) {
         if self.status.send_if_modified(|it| std::mem::replace(&mut it.stall, stall) != stall) {
             let node = self.id;
-            self.gauges.tell_stall(stall.map(cause));
+            self.gauges.set_stall(stall.map(stall_label));
             match stall {
                 Some(stall) => tracing::warn!(%node, "makes no progress: {stall}"),
                 None => tracing::info!(%node, "is no longer stalled"),
@@ -248,17 +249,17 @@ impl Publisher {
     }
 
     pub(crate) fn count_step_down(&self, stall: Stall) {
-        self.gauges.count_step_down(cause(stall));
+        self.gauges.count_step_down(stall_label(stall));
     }
 
     /// Publishes an event of the node.
     pub(crate) fn on_event(&mut self, event: &Event) {
-        self.chronicle.note(event);
+        self.chronicle.record(event);
         match event {
             Event::Role { leader, term, .. } => {
                 let leader = *leader;
                 if let Some(leader) = leader {
-                    self.gauges.leader(*term, leader);
+                    self.gauges.record_leader(*term, leader);
                 }
                 self.leadership.send_if_modified(|leadership| {
                     let now = Leadership { leader, ..*leadership };
@@ -266,7 +267,7 @@ impl Publisher {
                 });
                 self.is_urgent = true;
             }
-            Event::PeerLostEntries { .. } => forgetful_peers().increment(1),
+            Event::PeerLostEntries { .. } => peers_lost_entries().increment(1),
             Event::QuorumLost { .. }
             | Event::DiskHangs { .. }
             | Event::MembershipChanged { .. } => {
@@ -281,7 +282,7 @@ impl Publisher {
         let mut raft = node.status();
         (raft.role, raft.leader, raft.transferring_to) = (RoleKind::Follower, None, None);
         raft.peers.clear();
-        self.gauges.tell(&raft);
+        self.gauges.update(&raft);
         missing_logs().increment(1);
         self.leadership.send_replace(Leadership::default());
         self.status.send_modify(|status| {
@@ -290,17 +291,17 @@ impl Publisher {
         });
     }
 
-    fn tell_links(&self, links: &[PeerLink]) {
+    fn report_link_changes(&self, links: &[PeerLink]) {
         let (node, before) = (self.id, &self.status.borrow().peers);
         for gone in before.iter().filter(|it| links.iter().all(|link| link.id != it.id)) {
-            self.gauges.tell_link(gone.id, None);
+            self.gauges.set_link_up(gone.id, None);
         }
         for PeerLink { id, connected, stalled, .. } in links {
             let state = (*id, *connected, *stalled);
             if before.iter().any(|it| (it.id, it.connected, it.stalled) == state) {
                 continue;
             }
-            self.gauges.tell_link(*id, Some(*connected && !stalled));
+            self.gauges.set_link_up(*id, Some(*connected && !stalled));
             if *stalled {
                 tracing::warn!(%node, "small messages reach {id}, but large ones do not: check the MTU");
             }
@@ -326,22 +327,23 @@ impl Publisher {
         let (raft, peers) = (node.status(), links.statuses());
         // Without a leader the only change may be that other nodes refuse this one, which causes no
         // turn.
-        let is_led =
-            raft.leader.is_some_and(|leader| leader == raft.id || links.time.hears(leader));
+        let is_led = raft
+            .leader
+            .is_some_and(|leader| leader == raft.id || links.time.has_recent_message(leader));
         let was_removed = was_removed(&raft);
         self.due = (!is_led || was_removed).then(|| now.after(SILENCE_INTERVAL));
-        let mut log = LogStatus::of(wal, self.lost, &raft);
+        let mut log = LogStatus::from_wal(wal, self.lost, &raft);
         if is_full {
             log.space = Space::Low;
         }
-        self.gauges.tell(&raft);
+        self.gauges.update(&raft);
         if self.status.borrow().peers != peers {
-            self.tell_links(&peers);
+            self.report_link_changes(&peers);
         }
         // A removed node still knows its last leader, so requests check whether that leader still
         // sends to it.
         let has_log = raft.last > LogPosition::ZERO;
-        let is_left_out = was_removed || has_log && links.is_called_a_stranger();
+        let is_left_out = was_removed || has_log && links.is_rejected_as_non_member();
         let is_gone = was_removed && now >= node.led_until().after(REMOVED_AFTER);
         self.leadership.send_if_modified(|leadership| {
             let before = (leadership.is_left_out, leadership.is_gone);
@@ -363,7 +365,7 @@ impl Publisher {
 }
 
 /// The label of a stall in metrics.
-const fn cause(stall: Stall) -> &'static str {
+const fn stall_label(stall: Stall) -> &'static str {
     match stall {
         Stall::Apply => "apply",
         Stall::Replication => "replication",

@@ -17,17 +17,17 @@ use crate::inbox::pending::Applied;
 const TARGET: &str = "raft_grpc::trail";
 
 /// The span of a proposal, from the call to the answer.
-pub(crate) fn proposal(node: NodeId, bytes: usize) -> Span {
+pub(crate) fn proposal_span(node: NodeId, bytes: usize) -> Span {
     trace_span!(target: TARGET, "proposal", %node, bytes, entry = field::Empty)
 }
 
 /// The command is sent to this node, which should lead.
-pub(crate) fn asks(leader: NodeId) {
+pub(crate) fn log_sent_to(leader: NodeId) {
     trace!(target: TARGET, "asks {leader}");
 }
 
 /// The caller gets the answer.
-pub(crate) fn answered(proposal: &Span, outcome: &Result<Applied, ProposeError>) {
+pub(crate) fn log_answered(proposal: &Span, outcome: &Result<Applied, ProposeError>) {
     if proposal.is_disabled() {
         return;
     }
@@ -41,17 +41,17 @@ pub(crate) fn answered(proposal: &Span, outcome: &Result<Applied, ProposeError>)
 }
 
 /// The commands are in the log of this leader, but not yet durable or replicated.
-pub(crate) fn proposed(node: NodeId, Proposed { first, last }: &Proposed) {
+pub(crate) fn log_proposed(node: NodeId, Proposed { first, last }: &Proposed) {
     trace!(target: TARGET, %node, %first, %last, "proposed");
 }
 
 /// Entries are on their way to this node's disk.
-pub(crate) fn writing(node: NodeId, write: &Write) {
-    along(node, write.entries(), "writing");
+pub(crate) fn log_writing(node: NodeId, write: &Write) {
+    log_entry_range(node, write.entries(), "writing");
 }
 
 /// The disk has completed writes.
-pub(crate) fn written(node: &Node) {
+pub(crate) fn log_durable(node: &Node) {
     if tracing::enabled!(target: TARGET, Level::TRACE) {
         let status = node.status();
         trace!(target: TARGET, node = %status.id, last = %status.durable, "durable here");
@@ -59,16 +59,16 @@ pub(crate) fn written(node: &Node) {
 }
 
 /// Entries are on their way to this node's state machine.
-pub(crate) fn committed(node: NodeId, entries: &[Entry]) {
-    along(node, entries, "committed");
+pub(crate) fn log_committed(node: NodeId, entries: &[Entry]) {
+    log_entry_range(node, entries, "committed");
 }
 
 /// This node's state machine reflects the log up to here.
-pub(crate) fn applied(node: NodeId, last: LogIndex) {
+pub(crate) fn log_applied(node: NodeId, last: LogIndex) {
     trace!(target: TARGET, %node, %last, "applied here");
 }
 
-fn along(node: NodeId, entries: &[Entry], what: &'static str) {
+fn log_entry_range(node: NodeId, entries: &[Entry], what: &'static str) {
     let ends = (entries.first().map(Entry::position), entries.last().map(Entry::position));
     if let (Some(first), Some(last)) = ends {
         trace!(target: TARGET, %node, %first, %last, "{what}");

@@ -3,12 +3,12 @@
 
 mod harness;
 
-use harness::logs::{capture_what, lines_with};
+use harness::logs::{capture_with_filter, count_lines_with};
 use harness::{Cluster, number_command, wait_for};
 
 #[test]
-fn a_command_leaves_its_trail_from_the_door_to_the_state_machines() {
-    capture_what("info,raft_grpc::trail=trace");
+fn trace_follows_command_from_proposal_to_apply() {
+    capture_with_filter("info,raft_grpc::trail=trace");
     let cluster = Cluster::started(3);
     let (leader, follower) = (cluster.leader(), cluster.follower());
     let applied = cluster.block_on(cluster.handle(follower).propose(number_command(7)));
@@ -17,15 +17,15 @@ fn a_command_leaves_its_trail_from_the_door_to_the_state_machines() {
     // At the node that received the command, with its result.
     let door = format!("proposal{{node=n{follower} bytes=8");
     wait_for("the question", || {
-        (lines_with(&[&door, &format!("asks n{leader}")]) > 0).then_some(())
+        (count_lines_with(&[&door, &format!("asks n{leader}")]) > 0).then_some(())
     });
     let answer = [&*door, &format!("entry={position}}}"), "answered: it is applied"];
-    wait_for("the answer", || (lines_with(&answer) > 0).then_some(()));
+    wait_for("the answer", || (count_lines_with(&answer) > 0).then_some(()));
     // At the leader, and then on all nodes.
     let last = format!("last={position}");
     let at = |node: usize| format!("node=n{node}");
-    assert!(lines_with(&[&at(leader), &last, "proposed"]) > 0);
-    assert_eq!(lines_with(&[&at(follower), &last, "proposed"]), 0);
+    assert!(count_lines_with(&[&at(leader), &last, "proposed"]) > 0);
+    assert_eq!(count_lines_with(&[&at(follower), &last, "proposed"]), 0);
     for node in 1..=3 {
         let index = format!("last={}", position.index);
         for (what, last) in [
@@ -34,7 +34,7 @@ fn a_command_leaves_its_trail_from_the_door_to_the_state_machines() {
             ("committed", &last),
             ("applied here", &index),
         ] {
-            wait_for(what, || (lines_with(&[&at(node), last, what]) > 0).then_some(()));
+            wait_for(what, || (count_lines_with(&[&at(node), last, what]) > 0).then_some(()));
         }
     }
 }

@@ -169,7 +169,7 @@ pub fn quietly<T>(run: impl FnOnce() -> T) -> Result<T, Broken> {
         let others = std::panic::take_hook();
         std::panic::set_hook(Box::new(move |panic| {
             if LISTENING.get() {
-                HEARD.set(Some(hear(panic)));
+                HEARD.set(Some(capture_panic(panic)));
             } else {
                 others(panic);
             }
@@ -183,7 +183,7 @@ pub fn quietly<T>(run: impl FnOnce() -> T) -> Result<T, Broken> {
     })
 }
 
-fn hear(panic: &PanicHookInfo<'_>) -> Broken {
+fn capture_panic(panic: &PanicHookInfo<'_>) -> Broken {
     let payload = panic.payload();
     let literal = payload.downcast_ref::<&str>().map(ToString::to_string);
     let message = literal.or_else(|| payload.downcast_ref::<String>().cloned());
@@ -197,7 +197,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_fails_is_told_by_seed_and_reason() {
+    fn failures_are_reported_with_seed_and_message() {
         let campaign = Campaign { threads: 3, ..Campaign::new(5, 20, 1) };
         let told = Mutex::new(0);
         let run = |plan: &Plan, _: Watch| {
@@ -214,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn it_ends_with_the_last_seed_that_there_is() {
+    fn campaign_ends_at_highest_seed() {
         let campaign = Campaign { threads: 2, ..Campaign::new(u64::MAX - 1, 5, 1) };
         let outcome = campaign.run(|plan, _| panic!("{}", plan.seed), |_| {});
         let failed: Vec<u64> = outcome.failures.iter().map(|failure| failure.seed).collect();
@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_done_when_it_is_stopped_are_the_first_seeds() {
+    fn stopped_campaign_has_run_a_prefix_of_seeds() {
         let campaign = Campaign { threads: 3, ..Campaign::new(1, 1_000, 1) };
         let stop = Arc::clone(&campaign.stop);
         let run = |plan: &Plan, _: Watch| panic!("{}", plan.seed);
@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn it_can_stop_at_the_first() {
+    fn stop_at_first_ends_campaign_after_one_failure() {
         let campaign = Campaign { stop_at_first: true, threads: 1, ..Campaign::new(1, 100, 1) };
         // Repeated, because this must not set `stop`, which would end the next campaign, too.
         for _ in 0..2 {

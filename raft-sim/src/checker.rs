@@ -51,7 +51,7 @@ use super::member::{Effects, Member};
 use super::spec::{Cause, Spec, View};
 use super::storage::Storage;
 use super::storage::durable::Durable;
-use nodes::Seen;
+use nodes::ObservedState;
 
 /// Checks the invariants, with the state that it remembers from earlier steps.
 pub struct Checker {
@@ -66,11 +66,11 @@ pub struct Checker {
     committed_in: Vec<Term>,
     /// Log Matching: the entry at each position, and the term of the entry before it.
     entries: BTreeMap<LogPosition, (Entry, Term)>,
-    last_seen: BTreeMap<NodeId, Seen>,
+    last_seen: BTreeMap<NodeId, ObservedState>,
     /// Positions that a node has reported as superseded: they may never be committed.
     dead: BTreeSet<LogPosition>,
     /// The disks of members that are gone for good.
-    graves: Vec<Grave>,
+    graves: Vec<LostDisk>,
     /// The lowest index at which each read may be served. For a linearizable read it is the highest
     /// index that any state machine had received when the read began.
     reads: BTreeMap<(NodeId, u64, ReadId), LogIndex>,
@@ -93,7 +93,7 @@ pub struct Checker {
 }
 
 /// The disk of a node that is gone for good.
-struct Grave {
+struct LostDisk {
     id: NodeId,
     directory: Option<DirectoryId>,
     disk: Durable,
@@ -151,10 +151,10 @@ impl Checker {
         let node = member.node.as_ref().expect("it was started just now");
         let status = node.status();
         if let Some(spec) = &mut self.spec {
-            spec.identify(id, member.directory, member.joined);
+            spec.set_identity(id, member.directory, member.joined);
             spec.start(id, found);
         }
-        self.last_seen.insert(id, Seen::starting(&status));
+        self.last_seen.insert(id, ObservedState::at_boot(&status));
         self.on_step(members, id, &Cause::Progress);
     }
 
@@ -188,13 +188,13 @@ impl Checker {
         if let Some(spec) = &mut self.spec {
             spec.end(id);
         }
-        self.graves.push(Grave { id, directory, disk });
+        self.graves.push(LostDisk { id, directory, disk });
     }
 
     /// Whether the node that the members `of` mean by `id` has an entry on its disk, or had it when
     /// the node was lost. If they name no directory for `id`, any node with that number counts: a
     /// joining node has no vote before its log names its directory, so it keeps its entries.
-    fn is_kept(
+    fn is_on_member_disk(
         &self,
         members: &BTreeMap<NodeId, Member<impl Storage>>,
         of: &Membership,
@@ -257,11 +257,11 @@ impl Checker {
             }
         }
         if let Some(snapshot) = &effects.restore {
-            self.check_restored(id, snapshot);
+            self.check_restored_snapshot(id, snapshot);
         }
-        self.check_handed_out(id, &effects.committed);
+        self.check_apply_order(id, &effects.committed);
         self.check_reads(id, member.lives, &effects.reads);
-        self.check_fates(id, effects);
+        self.check_outcomes(id, effects);
     }
 
     fn check_reads(&mut self, id: NodeId, life: u64, outcomes: &[ReadOutcome]) {
@@ -276,7 +276,7 @@ impl Checker {
         }
     }
 
-    fn check_fates(&mut self, id: NodeId, effects: &Effects) {
+    fn check_outcomes(&mut self, id: NodeId, effects: &Effects) {
         let mut fates: Vec<(LogPosition, LogPosition, Fate)> = Vec::new();
         fates.extend(effects.proposals.iter().map(|it| (it.first, it.last, it.fate)));
         fates.extend(effects.changes.iter().map(|it| (it.change, it.change, it.fate)));
@@ -289,20 +289,21 @@ impl Checker {
             match fate {
                 Fate::Committed => {
                     for end in [first, last] {
-                        let chosen = self.position_committed(end.index);
+                        let chosen = self.committed_position(end.index);
                         assert_eq!(chosen, Some(end), "fate: committed");
                     }
                 }
                 Fate::Superseded => {
                     let dead = (first.index.0..=last.index.0).map(LogIndex);
                     for dead in dead.map(|index| LogPosition::new(first.term, index)) {
-                        let chosen = self.position_committed(dead.index);
+                        let chosen = self.committed_position(dead.index);
                         assert_ne!(chosen, Some(dead), "fate: superseded");
                         self.dead.insert(dead);
                     }
                 }
                 Fate::Unknown => {
-                    let hides = self.last_seen[&id].hides(id, first.index..=last.index);
+                    let hides =
+                        self.last_seen[&id].may_have_unknown_outcome(id, first.index..=last.index);
                     assert!(hides, "{id}: nothing hides the fate of {first} to {last}");
                     self.unknown_fates += 1;
                 }
@@ -313,9 +314,9 @@ impl Checker {
     }
 
     /// A snapshot covers only committed entries, and takes the state machine forward.
-    fn check_restored(&mut self, id: NodeId, snapshot: &Snapshot) {
+    fn check_restored_snapshot(&mut self, id: NodeId, snapshot: &Snapshot) {
         let index = snapshot.index();
-        let chosen = self.position_committed(index);
+        let chosen = self.committed_position(index);
         assert_eq!(chosen, Some(snapshot.base.position), "a snapshot of something else: {id}");
         let seen = self.last_seen.get_mut(&id).expect("checked just before");
         assert!(index > seen.handed_out, "{id}: a snapshot takes the state machine back");
@@ -323,7 +324,7 @@ impl Checker {
         self.snapshots_installed += 1;
     }
 
-    fn position_committed(&self, index: LogIndex) -> Option<LogPosition> {
+    fn committed_position(&self, index: LogIndex) -> Option<LogPosition> {
         let slot = usize::try_from(index.0.checked_sub(1)?).ok()?;
         self.committed.get(slot).map(Entry::position)
     }
@@ -343,7 +344,7 @@ impl Checker {
 
     /// A state machine receives entries in order, each once per life, and the same entries on every
     /// node.
-    fn check_handed_out(&mut self, id: NodeId, entries: &[Entry]) {
+    fn check_apply_order(&mut self, id: NodeId, entries: &[Entry]) {
         let seen = self.last_seen.get_mut(&id).expect("checked just before");
         for entry in entries {
             assert_eq!(entry.index, seen.handed_out.next(), "{id}: handed out of order");

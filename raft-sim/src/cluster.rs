@@ -11,13 +11,13 @@ use raft_core::{
 use raft_wal::{OpenError, Repair, WalError};
 
 use super::checker::Checker;
-use super::clock::Pace;
+use super::clock::DriftingClock;
 pub use super::clock::WALL_CLOCK_AHEAD_MAX;
 use super::digest_machine::DigestMachine;
 use super::machine::StateMachine;
-use super::member::living_disk_of;
+use super::member::live_member_disk;
 pub use super::member::{Effects, Member};
-use super::reference::{Last, Reference};
+use super::reference::{LastStep, Reference};
 use super::replica::{Applied, Replica};
 use super::spec::Cause;
 use super::storage::Storage;
@@ -110,7 +110,7 @@ impl<D: Storage, M: StateMachine> Cluster<D, M> {
         let past = self.past_lives.get(&id).copied();
         let others = members.without(id).ok().filter(|_| past.is_some());
         let disk = (self.empty_disk)(id, others.unwrap_or_else(|| members.clone()));
-        let pace = Pace { drift_ppm, ..Pace::default() };
+        let pace = DriftingClock { drift_ppm, ..DriftingClock::default() };
         self.directories += 1;
         let (directory, joined) = (DirectoryId::new(self.directories), past.is_some());
         let lives = past.unwrap_or(0);
@@ -145,7 +145,7 @@ impl<D: Storage, M: StateMachine> Cluster<D, M> {
 
     /// The disk of the member that these members mean by a number, if it exists.
     pub(crate) fn disk_of(&self, of: &Membership, id: NodeId) -> Option<&Durable> {
-        living_disk_of(&self.members, of, id)
+        live_member_disk(&self.members, of, id)
     }
 
     /// All members that exist, in order.
@@ -191,12 +191,12 @@ impl<D: Storage, M: StateMachine> Cluster<D, M> {
         if let Some((position, bytes)) = newer {
             replica.restore(id, position, &bytes);
         }
-        let (now, found) = (member.pace.at(self.now), Durable::of(&restored));
+        let (now, found) = (member.pace.local_time(self.now), Durable::of(&restored));
         let node = Node::new(config, restored, now).expect("a disk of ours restores");
         member.node = Some(node);
         self.checker.on_restart(&self.members, id, &found);
-        self.reference.follow(&self.checker.committed);
-        let (index, last) = (replica.applied().index, Last::Restored);
+        self.reference.catch_up(&self.checker.committed);
+        let (index, last) = (replica.applied().index, LastStep::Restored);
         self.reference.check_state(id, index, replica.machine(), last);
         self.replicas.insert(id, replica);
         Ok(())
@@ -233,19 +233,19 @@ impl<D: Storage, M: StateMachine> Cluster<D, M> {
     /// When the timer of a node expires, in true time.
     pub fn deadline(&self, id: NodeId) -> Instant {
         let deadline = self.node(id).deadline();
-        self.members[&id].pace.when(deadline)
+        self.members[&id].pace.true_time(deadline)
     }
 
     /// The time on the clock of a node.
     pub fn clock(&self, id: NodeId) -> Instant {
-        self.members[&id].pace.at(self.now)
+        self.members[&id].pace.local_time(self.now)
     }
 
     /// Sets how fast the clock of a node is from now on, in millionths.
     pub fn set_drift(&mut self, id: NodeId, drift_ppm: i64) {
         let (shown, since) = (self.clock(id), self.now);
         if let Some(member) = self.members.get_mut(&id) {
-            member.pace = Pace { since, shown, drift_ppm };
+            member.pace = DriftingClock { since, shown, drift_ppm };
         }
     }
 
@@ -253,7 +253,7 @@ impl<D: Storage, M: StateMachine> Cluster<D, M> {
     pub fn jump_clock(&mut self, id: NodeId, by: Duration) {
         let (shown, since) = (self.clock(id).after(by), self.now);
         if let Some(member) = self.members.get_mut(&id) {
-            member.pace = Pace { since, shown, ..member.pace };
+            member.pace = DriftingClock { since, shown, ..member.pace };
         }
     }
 
@@ -265,7 +265,7 @@ impl<D: Storage, M: StateMachine> Cluster<D, M> {
             && let Some(sender) = self.replicas.get(&envelope.from)
         {
             // The transport sends this index beside each message.
-            let applied = sender.reported();
+            let applied = sender.reported_index();
             self.node_mut(id).note_applied(envelope.from, applied);
         }
         match input {
@@ -282,10 +282,10 @@ impl<D: Storage, M: StateMachine> Cluster<D, M> {
     /// Applies the waiting entries up to `index` to the state machine of a node and reports this to
     /// the node, without polling it. Returns the applied commands with their responses.
     pub fn apply(&mut self, id: NodeId, index: LogIndex) -> Vec<Applied> {
-        self.reference.follow(&self.checker.committed);
+        self.reference.catch_up(&self.checker.committed);
         let replica = self.replicas.get_mut(&id).unwrap_or_else(|| panic!("{id} does not run"));
         let applied = replica.apply_up_to(id, index, &self.reference);
-        let index = replica.reported();
+        let index = replica.reported_index();
         if index > self.node(id).status().applied {
             self.step(id, Input::Applied(index));
         }

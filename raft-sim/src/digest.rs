@@ -70,7 +70,7 @@ pub(crate) const fn mix(value: u64) -> u64 {
 }
 
 /// Makes one seed of two numbers.
-pub(crate) const fn seed_of(one: u64, other: u64) -> u64 {
+pub(crate) const fn combine_seeds(one: u64, other: u64) -> u64 {
     mix(mix(one.wrapping_add(0x9E37_79B9_7F4A_7C15)) ^ other.wrapping_mul(0xD6E8_FEB8_6659_FD93))
 }
 
@@ -82,7 +82,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_differs_has_other_digests() {
+    fn different_inputs_have_different_digests() {
         let of = |parts: &[&str]| {
             let mut digest = Digest::default();
             parts.iter().for_each(|part| part.hash(&mut digest));
@@ -102,16 +102,16 @@ mod tests {
     }
 
     #[test]
-    fn the_digest_is_the_same_in_every_build() {
+    fn digest_matches_pinned_value() {
         let mut digest = Digest::default();
         (1_u8, "two", 3_u128).hash(&mut digest);
         assert_eq!(digest.value(), 301_307_402_537_217_354_228_793_516_304_611_125_645);
     }
 
     #[test]
-    fn seeds_differ() {
+    fn combined_seeds_do_not_collide() {
         let seeds: BTreeSet<u64> =
-            (0..100).flat_map(|one| (0..100).map(move |other| seed_of(one, other))).collect();
+            (0..100).flat_map(|one| (0..100).map(move |other| combine_seeds(one, other))).collect();
         assert_eq!(seeds.len(), 10_000);
     }
 }

@@ -101,7 +101,7 @@ impl History {
         &self.operations
     }
 
-    pub(crate) fn begin(
+    pub(crate) fn record_call(
         &mut self,
         (client, number): (u64, u64),
         request: Request,
@@ -113,12 +113,12 @@ impl History {
         self.operations.len() - 1
     }
 
-    pub(crate) fn propose(&mut self, position: LogPosition, operation: usize) {
+    pub(crate) fn record_proposal(&mut self, position: LogPosition, operation: usize) {
         let before = self.proposed.insert(position, operation);
         assert_eq!(before, None, "two entries at {position}");
     }
 
-    pub(crate) fn end(&mut self, operation: usize, end: End) {
+    pub(crate) fn record_end(&mut self, operation: usize, end: End) {
         if let End::Answered { position, .. } = &end {
             self.told = self.told.max(position.index);
         }

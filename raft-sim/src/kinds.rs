@@ -187,7 +187,7 @@ Moment {
 
 impl Moment {
     /// The weight of a moment. Frequent moments cause a fault less often than rare ones.
-    pub(crate) const fn rarity(self) -> f64 {
+    pub(crate) const fn weight(self) -> f64 {
         match self {
             Self::Committed | Self::ReadRoundOpen => 0.1,
             Self::VoteUnsent => 0.2,
@@ -202,7 +202,7 @@ impl Moment {
 pub type Counts<K> = BTreeMap<K, u64>;
 
 /// Adds the second counts to the first.
-pub(crate) fn add<K: Ord + Copy>(counts: &mut Counts<K>, others: &Counts<K>) {
+pub(crate) fn merge_counts<K: Ord + Copy>(counts: &mut Counts<K>, others: &Counts<K>) {
     for (&kind, count) in others {
         *counts.entry(kind).or_default() += count;
     }

@@ -133,21 +133,21 @@ pub fn check<M: Model>(model: &M, history: &[OperationOf<M>], budget: u64) -> Ve
 /// A call or a return in the history. At equal times calls come before returns, so that the two
 /// operations overlap.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Moment {
+enum HistoryEvent {
     Call(usize),
     Return,
     /// The end and the start of the ring of moments.
     End,
 }
 
-/// The place of [`Moment::End`] in the ring.
+/// The place of [`HistoryEvent::End`] in the ring.
 const END: usize = 0;
 
 /// The state of the search: an order of some operations, and the moments of those that are left.
 struct Search<'a, M: Model> {
     model: &'a M,
     history: &'a [OperationOf<M>],
-    moments: Vec<Moment>,
+    moments: Vec<HistoryEvent>,
     /// The ring of the moments that are left.
     next: Vec<usize>,
     before: Vec<usize>,
@@ -161,10 +161,10 @@ struct Search<'a, M: Model> {
     /// The order so far, each with the state before it.
     order: Vec<(usize, M::State)>,
     state: M::State,
-    taken: Bits,
+    taken: BitSet,
     /// How many operations with an answer are left.
     answers_left: usize,
-    seen: HashSet<(Bits, M::State)>,
+    seen: HashSet<(BitSet, M::State)>,
     longest: Vec<usize>,
     steps: u64,
 }
@@ -189,7 +189,7 @@ enum Stage {
 }
 
 impl Stage {
-    fn of<M: Model>(model: &M, operation: &OperationOf<M>) -> Self {
+    fn classify<M: Model>(model: &M, operation: &OperationOf<M>) -> Self {
         match &operation.returned {
             None => Self::Pending,
             Some((_, output)) if model.changes_nothing(&operation.input, Some(output)) => {
@@ -201,7 +201,7 @@ impl Stage {
 }
 
 /// The outcome of trying an operation.
-enum Tried {
+enum StepResult {
     /// It is the next one.
     Taken,
     /// It does not fit, or its choice leads nowhere.
@@ -229,36 +229,36 @@ impl<'a, M: Model> Search<'a, M> {
         let mut search = Self {
             model,
             history,
-            moments: vec![Moment::End],
+            moments: vec![HistoryEvent::End],
             next: (1..ring).chain([END]).collect(),
             before: [ring - 1].into_iter().chain(0..ring - 1).collect(),
             call_at: vec![END; history.len()],
             return_at: vec![None; history.len()],
-            stage: history.iter().map(|operation| Stage::of(model, operation)).collect(),
+            stage: history.iter().map(|operation| Stage::classify(model, operation)).collect(),
             twin: vec![None; history.len()],
             order: Vec::new(),
             state: model.initial(),
-            taken: Bits::new(history.len()),
+            taken: BitSet::new(history.len()),
             answers_left: history.iter().filter(|operation| operation.returned.is_some()).count(),
             seen: HashSet::new(),
             longest: Vec::new(),
             steps: 0,
         };
-        search.place(moments);
+        search.index_events(moments);
         search
     }
 
     /// Gives the sorted moments their places in the ring.
-    fn place(&mut self, moments: Vec<(u64, bool, usize)>) {
+    fn index_events(&mut self, moments: Vec<(u64, bool, usize)>) {
         let mut pending: Vec<usize> = Vec::new();
         for (at, (_, is_return, number)) in (1..).zip(moments) {
             if is_return {
                 self.return_at[number] = Some(at);
-                self.moments.push(Moment::Return);
+                self.moments.push(HistoryEvent::Return);
                 continue;
             }
             self.call_at[number] = at;
-            self.moments.push(Moment::Call(number));
+            self.moments.push(HistoryEvent::Call(number));
             if self.history[number].returned.is_none() {
                 let input = &self.history[number].input;
                 let twin = pending.iter().rev().find(|&&other| self.history[other].input == *input);
@@ -270,17 +270,17 @@ impl<'a, M: Model> Search<'a, M> {
 
     /// Whether some order explains all answers; `None` if the budget ends before that is certain.
     fn run(&mut self, budget: u64) -> Option<bool> {
-        let mut cursor = self.first();
+        let mut cursor = self.first_cursor();
         while self.answers_left > 0 {
-            let tried = match self.candidate(&mut cursor) {
+            let tried = match self.next_candidate(&mut cursor) {
                 Some(_) if self.steps == budget => return None,
-                Some(number) => (self.take(number), number),
-                None => (Tried::Hopeless, END),
+                Some(number) => (self.try_linearize(number), number),
+                None => (StepResult::Hopeless, END),
             };
             match tried {
-                (Tried::Taken, _) => cursor = self.first(),
-                (Tried::Left, number) => cursor.at = self.next[self.call_at[number]],
-                (Tried::Hopeless, _) => match self.give_back() {
+                (StepResult::Taken, _) => cursor = self.first_cursor(),
+                (StepResult::Left, number) => cursor.at = self.next[self.call_at[number]],
+                (StepResult::Hopeless, _) => match self.backtrack() {
                     Some(number) => {
                         let (stage, at) = (self.stage[number], self.next[self.call_at[number]]);
                         cursor = Cursor { stage, at };
@@ -292,23 +292,24 @@ impl<'a, M: Model> Search<'a, M> {
         Some(true)
     }
 
-    fn first(&self) -> Cursor {
+    fn first_cursor(&self) -> Cursor {
         Cursor { stage: Stage::Neutral, at: self.next[END] }
     }
 
     /// The next operation, from the cursor on, that could come next in the order.
-    fn candidate(&self, cursor: &mut Cursor) -> Option<usize> {
+    fn next_candidate(&self, cursor: &mut Cursor) -> Option<usize> {
         loop {
             match self.moments[cursor.at] {
-                Moment::Call(number) => {
-                    let twin_left = self.twin[number].is_some_and(|twin| !self.taken.has(twin));
+                HistoryEvent::Call(number) => {
+                    let twin_left =
+                        self.twin[number].is_some_and(|twin| !self.taken.contains(twin));
                     if self.stage[number] == cursor.stage && !twin_left {
                         return Some(number);
                     }
                     cursor.at = self.next[cursor.at];
                 }
                 // An operation that was called after this return comes after the one that returned.
-                Moment::Return | Moment::End => {
+                HistoryEvent::Return | HistoryEvent::End => {
                     let stage = match cursor.stage {
                         Stage::Neutral => Stage::Answered,
                         Stage::Answered => Stage::Pending,
@@ -321,21 +322,23 @@ impl<'a, M: Model> Search<'a, M> {
     }
 
     /// Puts an operation next, if its answer fits and the resulting point was not tried before.
-    fn take(&mut self, number: usize) -> Tried {
+    fn try_linearize(&mut self, number: usize) -> StepResult {
         let neutral = self.stage[number] == Stage::Neutral;
         self.steps += 1;
         let Operation { input, returned, .. } = &self.history[number];
         let output = returned.as_ref().map(|(_, output)| output);
-        let Some(after) = self.model.step(&self.state, input, output) else { return Tried::Left };
+        let Some(after) = self.model.step(&self.state, input, output) else {
+            return StepResult::Left;
+        };
         // A pending operation that changes nothing explains nothing: it might as well not have
         // happened.
         if output.is_none() && after == self.state {
-            return Tried::Left;
+            return StepResult::Left;
         }
         self.taken.flip(number);
         if !self.seen.insert((self.taken.clone(), after.clone())) {
             self.taken.flip(number);
-            return if neutral { Tried::Hopeless } else { Tried::Left };
+            return if neutral { StepResult::Hopeless } else { StepResult::Left };
         }
         self.order.push((number, std::mem::replace(&mut self.state, after)));
         if self.order.len() > self.longest.len() {
@@ -346,12 +349,12 @@ impl<'a, M: Model> Search<'a, M> {
             self.unlink(at);
             self.answers_left -= 1;
         }
-        Tried::Taken
+        StepResult::Taken
     }
 
     /// Backtracks to the last operation that has an alternative: removes it, and all later ones,
     /// from the order.
-    fn give_back(&mut self) -> Option<usize> {
+    fn backtrack(&mut self) -> Option<usize> {
         loop {
             let (number, before) = self.order.pop()?;
             self.state = before;
@@ -359,10 +362,10 @@ impl<'a, M: Model> Search<'a, M> {
             // Links go back in the opposite order of their removal: only then do the neighbours
             // still name each other.
             if let Some(at) = self.return_at[number] {
-                self.link_again(at);
+                self.relink(at);
                 self.answers_left += 1;
             }
-            self.link_again(self.call_at[number]);
+            self.relink(self.call_at[number]);
             if self.stage[number] != Stage::Neutral {
                 return Some(number);
             }
@@ -375,7 +378,7 @@ impl<'a, M: Model> Search<'a, M> {
         self.before[next] = before;
     }
 
-    fn link_again(&mut self, at: usize) {
+    fn relink(&mut self, at: usize) {
         let (before, next) = (self.before[at], self.next[at]);
         self.next[before] = at;
         self.before[next] = at;
@@ -384,14 +387,14 @@ impl<'a, M: Model> Search<'a, M> {
 
 /// A set of small numbers.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-struct Bits(Box<[u64]>);
+struct BitSet(Box<[u64]>);
 
-impl Bits {
+impl BitSet {
     fn new(count: usize) -> Self {
         Self(vec![0; count.div_ceil(64)].into())
     }
 
-    fn has(&self, number: usize) -> bool {
+    fn contains(&self, number: usize) -> bool {
         self.0[number / 64] >> (number % 64) & 1 == 1
     }
 

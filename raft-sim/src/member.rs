@@ -9,7 +9,7 @@ use raft_core::{
 };
 use raft_wal::Repair;
 
-use crate::clock::Pace;
+use crate::clock::DriftingClock;
 use crate::storage::Storage;
 use crate::storage::durable::Durable;
 
@@ -40,7 +40,7 @@ pub struct Member<D> {
     #[doc(alias = "clock_skew")]
     pub leap: Duration,
     /// The clock of its timers and leases.
-    pub(crate) pace: Pace,
+    pub(crate) pace: DriftingClock,
     pub(crate) output: Output,
 }
 
@@ -57,7 +57,7 @@ impl<D> Member<D> {
             joined: false,
             clocks: Clocks::default(),
             leap: Duration::ZERO,
-            pace: Pace::default(),
+            pace: DriftingClock::default(),
             output: Output::default(),
         }
     }
@@ -99,7 +99,7 @@ pub struct Effects {
 }
 
 /// The disk of the member that `of` certainly means by `id`, if that member exists.
-pub(crate) fn living_disk_of<'a>(
+pub(crate) fn live_member_disk<'a>(
     members: &'a BTreeMap<NodeId, Member<impl Storage>>,
     of: &Membership,
     id: NodeId,

@@ -8,12 +8,12 @@ use raft_core::{Entry, LogIndex, NodeId, Payload};
 use crate::machine::{StateMachine, Words};
 
 /// Formats the messages of a workload.
-pub(crate) type Describe = Box<dyn Fn(Words<'_>) -> String>;
+pub(crate) type DescribeFn = Box<dyn Fn(Words<'_>) -> String>;
 
 /// Applies entries as soon as they are committed, and remembers the outcomes.
 pub struct Reference<M> {
     machine: M,
-    describe: Describe,
+    describe: DescribeFn,
     /// By index from 1: the digest after that entry, and the response to it.
     outcomes: Vec<(u128, Option<Bytes>)>,
 }
@@ -39,12 +39,12 @@ impl<M: StateMachine> Reference<M> {
     }
 
     /// Sets how messages show commands.
-    pub(crate) fn describe_by(&mut self, describe: Describe) {
+    pub(crate) fn set_describe_fn(&mut self, describe: DescribeFn) {
         self.describe = describe;
     }
 
     /// Applies the entries that were committed since the last call; `committed` holds all of them.
-    pub(crate) fn follow(&mut self, committed: &[Entry]) {
+    pub(crate) fn catch_up(&mut self, committed: &[Entry]) {
         for entry in &committed[self.outcomes.len()..] {
             let response = apply_entry(&mut self.machine, entry);
             self.outcomes.push((self.machine.digest(), response));
@@ -69,7 +69,7 @@ impl<M: StateMachine> Reference<M> {
         panic!(
             "State Machine Safety: {id} answers otherwise than the reference\n  \
              the command at {position}: {}\n  {id} answers: {}\n  the reference answers: {}\n{WHAT_IT_IS}",
-            self.payload(entry),
+            self.describe_payload(entry),
             told(response),
             told(expected)
         );
@@ -77,7 +77,7 @@ impl<M: StateMachine> Reference<M> {
 
     /// Compares the state of a replica that has applied everything up to `index`; `last` is its
     /// latest operation.
-    pub(crate) fn check_state(&self, id: NodeId, index: LogIndex, machine: &M, last: Last<'_>) {
+    pub(crate) fn check_state(&self, id: NodeId, index: LogIndex, machine: &M, last: LastStep<'_>) {
         if index == LogIndex(0) {
             return;
         }
@@ -86,11 +86,15 @@ impl<M: StateMachine> Reference<M> {
             return;
         }
         let did = match last {
-            Last::Applied(entry) => {
-                format!("last applied the command at {}: {}", entry.position(), self.payload(entry))
+            LastStep::Applied(entry) => {
+                format!(
+                    "last applied the command at {}: {}",
+                    entry.position(),
+                    self.describe_payload(entry)
+                )
             }
-            Last::Restored => format!("has just restored a snapshot as of {index}"),
-            Last::Nothing => "did nothing, and what its digest looks at has changed".to_owned(),
+            LastStep::Restored => format!("has just restored a snapshot as of {index}"),
+            LastStep::Nothing => "did nothing, and what its digest looks at has changed".to_owned(),
         };
         panic!(
             "State Machine Safety: {id} is in another state than the reference at {index}\n  \
@@ -99,7 +103,7 @@ impl<M: StateMachine> Reference<M> {
         );
     }
 
-    fn payload(&self, entry: &Entry) -> String {
+    fn describe_payload(&self, entry: &Entry) -> String {
         match &entry.payload {
             Payload::Command(command) => (self.describe)(Words::Command(command)),
             Payload::Noop | Payload::Membership(_) => "none, it is not for the machine".to_owned(),
@@ -109,7 +113,7 @@ impl<M: StateMachine> Reference<M> {
 
 /// The latest operation of a replica before a check.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Last<'a> {
+pub(crate) enum LastStep<'a> {
     Applied(&'a Entry),
     Restored,
     Nothing,

@@ -27,19 +27,19 @@ const NEW: u8 = 0;
 const KNOWN: u8 = 1;
 const TOO_OLD: u8 = 2;
 
-fn words(bytes: &[u8]) -> impl Iterator<Item = u64> + '_ {
+fn decode_words(bytes: &[u8]) -> impl Iterator<Item = u64> + '_ {
     let (words, _rest) = bytes.as_chunks();
     words.iter().map(|word| u64::from_le_bytes(*word))
 }
 
-fn bytes_of(words: impl IntoIterator<Item = u64>) -> Vec<u8> {
+fn encode_words(words: impl IntoIterator<Item = u64>) -> Vec<u8> {
     words.into_iter().flat_map(u64::to_le_bytes).collect()
 }
 
 impl StateMachine for RegisterMachine {
     /// Answers with the previous value.
     fn apply(&mut self, _position: LogPosition, _timestamp: Timestamp, command: &Bytes) -> Bytes {
-        let mut words = words(command);
+        let mut words = decode_words(command);
         let mut next = || words.next().expect("a command of ours has four words");
         let (client, number, register, value) = (next(), next(), next(), next());
         let (kind, before) = match self.sessions.get(&client) {
@@ -57,9 +57,9 @@ impl StateMachine for RegisterMachine {
     }
 
     fn query(&self, query: &Bytes) -> Bytes {
-        let register = words(query).next().unwrap_or_default();
+        let register = decode_words(query).next().unwrap_or_default();
         let value = self.values.get(&register).copied();
-        Bytes::from(bytes_of([value.unwrap_or_default()]))
+        Bytes::from(encode_words([value.unwrap_or_default()]))
     }
 
     fn snapshot(&self) -> Bytes {
@@ -68,11 +68,11 @@ impl StateMachine for RegisterMachine {
         all.extend(values.iter().flat_map(|(&register, &value)| [register, value]));
         let sessions = sessions.iter();
         all.extend(sessions.flat_map(|(&client, &(last, before))| [client, last, before]));
-        bytes_of(all).into()
+        encode_words(all).into()
     }
 
     fn restore(&mut self, snapshot: &[u8]) -> Result<(), RestoreError> {
-        let words: Vec<u64> = words(snapshot).collect();
+        let words: Vec<u64> = decode_words(snapshot).collect();
         let (count, rest) = words.split_first().ok_or("it is empty")?;
         let values =
             rest.get(..usize::try_from(count.saturating_mul(2))?).ok_or("it is too short")?;
@@ -100,9 +100,9 @@ impl Workload for Registers {
     fn next(&self, client: u64, number: u64, random: &mut fastrand::Rng) -> Operation {
         let (register, value) = (random.u64(..REGISTERS), random.u64(..));
         if random.u8(..3) == 0 {
-            return Operation::Query(bytes_of([register]).into());
+            return Operation::Query(encode_words([register]).into());
         }
-        let mut command = bytes_of([client, number, register, value]);
+        let mut command = encode_words([client, number, register, value]);
         command.resize(command.len() + random.usize(..70), 0);
         Operation::Write { command: command.into(), repeatable: random.u8(..4) > 0 }
     }
@@ -112,10 +112,10 @@ impl Workload for Registers {
     }
 
     fn describe(&self, words: Words<'_>) -> String {
-        let mut numbers = self::words(words.bytes().get(1..).unwrap_or_default());
+        let mut numbers = self::decode_words(words.bytes().get(1..).unwrap_or_default());
         match words {
             Words::Command(command) => {
-                let of: Vec<u64> = self::words(command).take(4).collect();
+                let of: Vec<u64> = self::decode_words(command).take(4).collect();
                 match of.as_slice() {
                     [client, number, register, value] => {
                         format!("r{register} := {value:x} ({client}-{number})")
@@ -128,9 +128,11 @@ impl Workload for Registers {
                 (Some(&KNOWN), Some(before)) => format!("was {before:x}, known"),
                 _ => "too old".to_owned(),
             },
-            Words::Query(query) => format!("r{}", self::words(query).next().unwrap_or_default()),
+            Words::Query(query) => {
+                format!("r{}", self::decode_words(query).next().unwrap_or_default())
+            }
             Words::Answer(answer) => {
-                format!("{:x}", self::words(answer).next().unwrap_or_default())
+                format!("{:x}", self::decode_words(answer).next().unwrap_or_default())
             }
         }
     }
@@ -143,11 +145,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_repetition_is_known_also_from_a_snapshot() {
+    fn duplicate_command_is_detected_after_restore() {
         let mut machine = RegisterMachine::default();
         let apply = |machine: &mut RegisterMachine, words: [u64; 4]| {
             let at = LogPosition::new(Term(1), LogIndex(1));
-            machine.apply(at, Timestamp(0), &bytes_of(words).into())[0]
+            machine.apply(at, Timestamp(0), &encode_words(words).into())[0]
         };
         assert_eq!(apply(&mut machine, [7, 1, 0, 5]), NEW);
         assert_eq!(apply(&mut machine, [8, 1, 0, 6]), NEW);

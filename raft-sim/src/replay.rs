@@ -13,10 +13,10 @@ impl History {
     /// Replays all committed entries on a fresh machine and compares every answer with it. Every
     /// acknowledged write must be there, none may count twice, no operation may take effect before
     /// it began, and no read may be stale.
-    pub(crate) fn check<W: Workload>(&mut self, workload: &W, committed: &[Entry]) {
+    pub(crate) fn check_against_replay<W: Workload>(&mut self, workload: &W, committed: &[Entry]) {
         let mut machine = workload.machine();
         let mut decided = vec![None; self.operations.len()];
-        let mut answered = self.answered();
+        let mut answered = self.answered_by_index();
         let first = answered.remove(&LogIndex(0));
         self.check_answers(workload, &machine, first, (LogPosition::ZERO, None));
         for entry in committed {
@@ -28,7 +28,7 @@ impl History {
                 if workload.decides(command, response) {
                     let before = decided[operation].replace((entry.index, response.clone()));
                     if let Some((first, _)) = before {
-                        let what = self.operations[operation].told(workload);
+                        let what = self.operations[operation].describe(workload);
                         panic!("counted at {first}, and again at {}: {what}", entry.index);
                     }
                 }
@@ -42,8 +42,8 @@ impl History {
         }
         for (record, decided) in self.operations.iter_mut().zip(decided) {
             record.decided = decided;
-            if let Err(why) = record.check_moment() {
-                panic!("{why}: {}", record.told(workload));
+            if let Err(why) = record.check_real_time_order() {
+                panic!("{why}: {}", record.describe(workload));
             }
         }
         if let Err(why) = workload.check(self) {
@@ -52,7 +52,7 @@ impl History {
     }
 
     /// The operations that were answered as of each index.
-    fn answered(&self) -> BTreeMap<LogIndex, Vec<usize>> {
+    fn answered_by_index(&self) -> BTreeMap<LogIndex, Vec<usize>> {
         let mut answered: BTreeMap<LogIndex, Vec<usize>> = BTreeMap::new();
         for (number, record) in self.operations.iter().enumerate() {
             if let End::Answered { position, .. } = record.end {
@@ -73,17 +73,17 @@ impl History {
     ) {
         let record = &self.operations[operation];
         let Request::Write { command, .. } = &record.request else {
-            panic!("a read is in the log at {index}: {}", record.told(workload));
+            panic!("a read is in the log at {index}: {}", record.describe(workload));
         };
         if command != committed {
             let committed = workload.describe(Words::Command(committed));
             panic!(
                 "the log has another command at {index}, {committed}: {}",
-                record.told(workload)
+                record.describe(workload)
             );
         }
         let refused = matches!(record.end, End::Refused { .. });
-        assert!(!refused, "refused, and committed at {index}: {}", record.told(workload));
+        assert!(!refused, "refused, and committed at {index}: {}", record.describe(workload));
     }
 
     /// Checks the answers as of this entry, for which the replayed machine has just given this
@@ -97,7 +97,7 @@ impl History {
     ) {
         for operation in operations.unwrap_or_default() {
             let record = &self.operations[operation];
-            let told = || record.told(workload);
+            let told = || record.describe(workload);
             let End::Answered { position, response, .. } = &record.end else { continue };
             if *position != chosen {
                 panic!(
@@ -137,7 +137,7 @@ impl History {
 
 impl Request {
     /// `write "add 3"`, `read, linearizable, "total"`.
-    pub(crate) fn told(&self, workload: &impl Workload) -> String {
+    pub(crate) fn describe(&self, workload: &impl Workload) -> String {
         match self {
             Self::Write { command, .. } => {
                 format!("write {}", workload.describe(Words::Command(command)))
@@ -149,7 +149,7 @@ impl Request {
     }
 
     /// Wraps the answer to this request for [`Workload::describe`].
-    pub(crate) fn answer<'a>(&self, response: &'a Bytes) -> Words<'a> {
+    pub(crate) fn wrap_response<'a>(&self, response: &'a Bytes) -> Words<'a> {
         match self {
             Self::Write { .. } => Words::Response(response),
             Self::Read { .. } => Words::Answer(response),
@@ -159,23 +159,23 @@ impl Request {
 
 impl Record {
     /// The request and its outcome, on separate lines.
-    fn told(&self, workload: &impl Workload) -> String {
+    fn describe(&self, workload: &impl Workload) -> String {
         let Self { client, number, request, .. } = self;
         let end = match &self.end {
             End::Open => "was told nothing".to_owned(),
             End::Refused { .. } => "was told that it did not happen".to_owned(),
             End::Answered { position, response, .. } => {
-                let response = workload.describe(request.answer(response));
+                let response = workload.describe(request.wrap_response(response));
                 format!("was told {response} as of {position}")
             }
         };
         let called = self.called;
-        let asked = request.told(workload);
+        let asked = request.describe(workload);
         format!("c{client}#{number}\n  in event {called} it asked: {asked}\n  it {end}")
     }
 
     /// No operation takes effect before it began, and no answer is staler than allowed.
-    fn check_moment(&self) -> Result<(), String> {
+    fn check_real_time_order(&self) -> Result<(), String> {
         let decided = self.decided.as_ref().map(|(index, _)| *index);
         if let Some(index) = decided
             && index <= self.told

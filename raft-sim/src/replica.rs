@@ -6,7 +6,7 @@ use bytes::Bytes;
 use raft_core::{Entry, LogIndex, LogPosition, NodeId};
 
 use crate::machine::StateMachine;
-use crate::reference::{Last, Reference, apply_entry};
+use crate::reference::{LastStep, Reference, apply_entry};
 
 /// A state machine, and what waits for it. A crash loses what is in memory.
 #[derive(Debug)]
@@ -16,11 +16,11 @@ pub struct Replica<M> {
     applied: LogPosition,
     /// The last entry that the node gave it in this life.
     taken: LogIndex,
-    queue: VecDeque<Todo>,
+    queue: VecDeque<ApplyTask>,
 }
 
 #[derive(Debug)]
-enum Todo {
+enum ApplyTask {
     Apply(Entry),
     /// Replaces the state with the snapshot as of this position.
     Restore(LogPosition, Vec<u8>),
@@ -49,7 +49,7 @@ impl<M: StateMachine> Replica<M> {
 
     /// The last entry of which the node knows that the machine reflects it. The machine may be ahead
     /// after a restart, until the node has given it the entries that were on its disk.
-    pub(crate) fn reported(&self) -> LogIndex {
+    pub(crate) fn reported_index(&self) -> LogIndex {
         self.applied.index.min(self.taken)
     }
 
@@ -66,21 +66,21 @@ impl<M: StateMachine> Replica<M> {
     /// How many entries wait, and their size in bytes. Entries before a waiting snapshot do not
     /// count: the node no longer knows of them.
     pub fn queued(&self) -> (usize, u64) {
-        let size = |todo: &Todo| match todo {
-            Todo::Apply(entry) => Some(entry.size_bytes()),
-            Todo::Restore(..) => None,
+        let size = |todo: &ApplyTask| match todo {
+            ApplyTask::Apply(entry) => Some(entry.size_bytes()),
+            ApplyTask::Restore(..) => None,
         };
         let sizes = self.queue.iter().rev().map_while(size);
         sizes.fold((0, 0), |(count, bytes), size| (count + 1, bytes + size))
     }
 
     pub(crate) fn push(&mut self, entry: Entry) {
-        self.queue.push_back(Todo::Apply(entry));
+        self.queue.push_back(ApplyTask::Apply(entry));
     }
 
     /// Queues a snapshot after everything that already waits.
     pub(crate) fn push_restore(&mut self, position: LogPosition, snapshot: Vec<u8>) {
-        self.queue.push_back(Todo::Restore(position, snapshot));
+        self.queue.push_back(ApplyTask::Restore(position, snapshot));
     }
 
     /// Restores a snapshot at once, when a life begins.
@@ -108,12 +108,12 @@ impl<M: StateMachine> Replica<M> {
             match todo {
                 // The machine had this on its own disk.
                 todo if todo.index() <= self.applied.index => {}
-                Todo::Restore(position, snapshot) => {
+                ApplyTask::Restore(position, snapshot) => {
                     self.restore(id, position, &snapshot);
-                    reference.check_state(id, position.index, &self.machine, Last::Restored);
+                    reference.check_state(id, position.index, &self.machine, LastStep::Restored);
                     last = None;
                 }
-                Todo::Apply(entry) => {
+                ApplyTask::Apply(entry) => {
                     self.applied = entry.position();
                     let response = apply_entry(&mut self.machine, &entry);
                     reference.check_response(id, &entry, response.as_ref());
@@ -123,13 +123,13 @@ impl<M: StateMachine> Replica<M> {
                 }
             }
         }
-        let last = last.as_ref().map_or(Last::Nothing, Last::Applied);
+        let last = last.as_ref().map_or(LastStep::Nothing, LastStep::Applied);
         reference.check_state(id, self.applied.index, &self.machine, last);
         applied
     }
 }
 
-impl Todo {
+impl ApplyTask {
     const fn index(&self) -> LogIndex {
         match self {
             Self::Apply(entry) => entry.index,

@@ -65,20 +65,20 @@ where
     R: Fn(&Plan, Watch) -> Report,
 {
     let unstable = |endings| Shrinking::Unstable(Box::new(Unstable::new(run, plan, endings)));
-    let first = attempt(run, plan);
+    let first = run_to_failure(run, plan);
     let ending = first.as_ref().map(|(broken, _)| broken);
     if told.is_some() && told != ending {
         return unstable(vec![told.cloned(), ending.cloned()]);
     }
     let Some((broken, interventions)) = first else { return Shrinking::Survives };
-    let again = attempt(run, plan);
+    let again = run_to_failure(run, plan);
     if again.as_ref().is_none_or(|again| again.0 != broken || again.1 != interventions) {
         return unstable(vec![Some(broken), again.map(|(broken, _)| broken)]);
     }
     let before = interventions.len();
     let mut shrinker = Shrinker {
         run,
-        reason: reason(&broken),
+        reason: failure_signature(&broken),
         runs_left: runs_max,
         runs: 0,
         plan: plan.clone(),
@@ -88,12 +88,12 @@ where
     // Calmer options come first because they make all later runs faster. The second round may need
     // even less.
     for _ in 0..2 {
-        shrinker.end_sooner();
+        shrinker.shorten_run();
         shrinker.drop_interventions();
-        shrinker.calm_down();
+        shrinker.simplify_options();
     }
     let Shrinker { plan: small, broken, interventions, runs, .. } = shrinker;
-    let (ending, lines) = story(run, &small);
+    let (ending, lines) = run_with_trace(run, &small);
     if ending.as_ref() != Some(&broken) {
         let endings = vec![Some(broken), ending];
         return Shrinking::Unstable(Box::new(Unstable::new(run, &small, endings)));
@@ -103,7 +103,7 @@ where
 }
 
 /// Runs a plan and returns its failure, if any, and its trace.
-fn story<R>(run: &R, plan: &Plan) -> (Option<Broken>, Vec<String>)
+fn run_with_trace<R>(run: &R, plan: &Plan) -> (Option<Broken>, Vec<String>)
 where
     R: Fn(&Plan, Watch) -> Report,
 {
@@ -116,14 +116,14 @@ where
     (ending, lines)
 }
 
-fn reason(broken: &Broken) -> (String, String) {
+fn failure_signature(broken: &Broken) -> (String, String) {
     let line = broken.message.lines().next().unwrap_or_default();
     // The text after the colon is the state of nodes, which differs between runs.
     let words = line.split(": Status").next().unwrap_or_default();
     (broken.place.clone(), words.chars().filter(|letter| !letter.is_ascii_digit()).collect())
 }
 /// Runs a plan and returns its failure and the interventions up to it. `None` if it does not fail.
-fn attempt<R>(run: &R, plan: &Plan) -> Option<(Broken, Vec<u64>)>
+fn run_to_failure<R>(run: &R, plan: &Plan) -> Option<(Broken, Vec<u64>)>
 where
     R: Fn(&Plan, Watch) -> Report,
 {
@@ -139,14 +139,14 @@ where
     R: Fn(&Plan, Watch) -> Report,
 {
     /// Accepts a plan if it fails for the same reason.
-    fn accept(&mut self, plan: Plan) -> bool {
+    fn accept_if_same_failure(&mut self, plan: Plan) -> bool {
         if self.runs_left == 0 {
             return false;
         }
         self.runs_left -= 1;
         self.runs += 1;
-        match attempt(self.run, &plan) {
-            Some((broken, interventions)) if reason(&broken) == self.reason => {
+        match run_to_failure(self.run, &plan) {
+            Some((broken, interventions)) if failure_signature(&broken) == self.reason => {
                 (self.plan, self.broken, self.interventions) = (plan, broken, interventions);
                 true
             }
@@ -156,11 +156,11 @@ where
 
     /// Shortens the first phase: a run that fails in the second phase may fail with fewer events,
     /// too.
-    fn end_sooner(&mut self) {
+    fn shorten_run(&mut self) {
         for keep in [0, 1, 2, 3] {
             while self.plan.events > 1 {
                 let events = self.plan.events * keep / 4;
-                if !self.accept(Plan { events, ..self.plan.clone() }) {
+                if !self.accept_if_same_failure(Plan { events, ..self.plan.clone() }) {
                     break;
                 }
             }
@@ -179,7 +179,10 @@ where
                     only.remove(one);
                 }
                 // If the plan was accepted, the next interventions have moved to this place.
-                if !self.accept(Plan { only: Some(Arc::new(only)), ..self.plan.clone() }) {
+                if !self.accept_if_same_failure(Plan {
+                    only: Some(Arc::new(only)),
+                    ..self.plan.clone()
+                }) {
                     first += size;
                 }
             }
@@ -187,7 +190,7 @@ where
         }
     }
 
-    fn calm_down(&mut self) {
+    fn simplify_options(&mut self) {
         let calmer: [fn(&mut Options); 8] = [
             |it| it.loss = 0.0,
             |it| it.duplication = 0.0,
@@ -204,7 +207,7 @@ where
             let mut options = now.clone();
             calm(&mut options);
             if options != now {
-                self.accept(Plan { options: Some(options), ..self.plan.clone() });
+                self.accept_if_same_failure(Plan { options: Some(options), ..self.plan.clone() });
             }
         }
     }

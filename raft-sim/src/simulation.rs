@@ -7,28 +7,28 @@
 //! ever; the majority must make progress within ten election timeouts. The checker runs after every
 //! step.
 
-mod agenda;
 mod any_workload;
+mod bandwidth;
 mod churn;
 pub mod clients;
+mod connections;
 mod disks;
-mod doors;
 mod driver;
-mod duties;
+mod event;
+mod event_queue;
+mod fault_points;
 mod faults;
-mod happening;
+mod invalid_messages;
+mod leader_checks;
+mod liveness;
 mod majority;
-mod moments;
 mod network;
 mod operators;
 mod options;
-mod progress;
 mod report;
 mod service;
-mod strangers;
 mod trace;
 mod traffic;
-mod wires;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
@@ -37,28 +37,28 @@ use std::rc::Rc;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+pub use any_workload::simulate;
+use bandwidth::LinkUsage;
+use clients::Client;
+use connections::{Endpoint, NodeSetup};
+use event::SimEvent;
+use event_queue::{EventQueue, Scheduled};
+use faults::ActiveFaults;
+use leader_checks::PendingWrites;
+pub use options::Options;
 use raft_core::{Input, Instant, NodeId, RoleKind};
+pub use report::{Report, Section};
+use service::Service;
+pub use trace::Listener;
+use trace::Trace;
 
 use crate::cluster::Cluster;
-use crate::digest::seed_of;
+use crate::digest::combine_seeds;
 use crate::history::History;
 pub use crate::kinds::{Counts, Kind, Moment};
 use crate::machine::{Words, Workload};
 use crate::storage::shipping::Store;
 use crate::transcript;
-use agenda::{Agenda, Planned};
-pub use any_workload::simulate;
-use clients::Client;
-use doors::{Door, Site};
-use duties::Unfinished;
-use faults::Trouble;
-use happening::Happening;
-pub use options::Options;
-pub use report::{Report, Section};
-use service::Service;
-pub use trace::Listener;
-use trace::Trace;
-use wires::Wires;
 
 /// One run of a seed.
 pub struct Simulation<W: Workload> {
@@ -76,11 +76,11 @@ pub struct Simulation<W: Workload> {
     /// When the next probe for progress is due.
     next_probe: Instant,
     /// The connections of the nodes that have run, and the addresses, which outlive the nodes.
-    doors: BTreeMap<NodeId, Door>,
-    places: BTreeMap<NodeId, Site>,
+    doors: BTreeMap<NodeId, Endpoint>,
+    places: BTreeMap<NodeId, NodeSetup>,
     /// The numbers of nodes that are gone for good.
     retired: BTreeSet<NodeId>,
-    wires: Wires,
+    wires: LinkUsage,
     /// The nodes that have let others campaign first.
     gave_way: BTreeSet<NodeId>,
     /// The requests that wait at each node.
@@ -93,7 +93,7 @@ pub struct Simulation<W: Workload> {
     seed: u64,
     /// The seed of the run.
     root: u64,
-    agenda: Agenda<Happening>,
+    agenda: EventQueue<SimEvent>,
     /// How often the timer of each node has expired.
     timers: BTreeMap<NodeId, u64>,
     /// The seeds of the interventions that are allowed; `None` allows all.
@@ -109,7 +109,7 @@ pub struct Simulation<W: Workload> {
     /// When the first node of each pair last heard the second.
     heard: BTreeMap<(NodeId, NodeId), Instant>,
     /// The unfinished disk operations of leaders.
-    unfinished: BTreeMap<NodeId, Unfinished>,
+    unfinished: BTreeMap<NodeId, PendingWrites>,
     /// Nodes whose newest snapshot turned out damaged: they must take another one.
     without_snapshot: BTreeSet<NodeId>,
     /// The number of the next node that joins.
@@ -119,7 +119,7 @@ pub struct Simulation<W: Workload> {
     chaos: bool,
     /// How many events had happened when chaos ended.
     events_of_chaos: u64,
-    trouble: Trouble,
+    trouble: ActiveFaults,
     trace: Trace,
     report: Report,
 }
@@ -166,11 +166,11 @@ impl<W: Workload> Simulation<W> {
     pub fn new(plan: &Plan, workload: W, watch: Watch) -> Self {
         let Plan { seed, events, options, only } = plan.clone();
         let options = options.unwrap_or_else(|| Options::of_seed(seed));
-        let random = fastrand::Rng::with_seed(seed_of(seed, 0));
+        let random = fastrand::Rng::with_seed(combine_seeds(seed, 0));
         let workload = Rc::new(workload);
         let new_machine = Rc::clone(&workload);
         let new_machine = move || new_machine.machine();
-        let (config, disk) = (options.config(seed), options.disk(seed));
+        let (config, disk) = (options.config_factory(seed), options.disk_factory(seed));
         let cluster = Cluster::new(options.size, config, disk, new_machine);
         let next_id = options.size + 1;
         let mut simulation = Self {
@@ -184,7 +184,7 @@ impl<W: Workload> Simulation<W> {
             doors: BTreeMap::new(),
             places: BTreeMap::new(),
             retired: BTreeSet::new(),
-            wires: Wires::default(),
+            wires: LinkUsage::default(),
             gave_way: BTreeSet::new(),
             services: BTreeMap::new(),
             history: History::default(),
@@ -192,7 +192,7 @@ impl<W: Workload> Simulation<W> {
             random,
             seed,
             root: seed,
-            agenda: Agenda::default(),
+            agenda: EventQueue::default(),
             timers: BTreeMap::new(),
             only,
             interventions: watch.interventions,
@@ -207,42 +207,42 @@ impl<W: Workload> Simulation<W> {
             events,
             chaos: true,
             events_of_chaos: 0,
-            trouble: Trouble::default(),
+            trouble: ActiveFaults::default(),
             trace: Trace::new(watch.lines),
             report: Report::default(),
         };
         let describe = Rc::clone(&simulation.workload);
         let describe = Box::new(move |words: Words<'_>| describe.describe(words));
-        simulation.cluster.reference.describe_by(describe);
+        simulation.cluster.reference.set_describe_fn(describe);
         for line in simulation.options.to_string().lines() {
-            simulation.note(|| line.to_owned());
+            simulation.trace(|| line.to_owned());
         }
-        let ids = transcript::nodes(&simulation.cluster.ids());
-        simulation.note(|| format!("{ids} start for the first time"));
+        let ids = transcript::format_nodes(&simulation.cluster.ids());
+        simulation.trace(|| format!("{ids} start for the first time"));
         for id in simulation.cluster.ids() {
-            let drift = simulation.drift();
+            let drift = simulation.random_drift();
             simulation.cluster.set_drift(id, drift);
         }
-        simulation.open_doors();
+        simulation.open_endpoints();
         simulation.start_clients();
-        simulation.later(simulation.options.operator_interval, Happening::Operator);
-        simulation.later(simulation.options.fault_interval, Happening::Fault);
-        simulation.later(simulation.options.disk_fault_interval, Happening::DiskFault);
-        simulation.later(simulation.options.scrub_interval, Happening::Scrub);
-        simulation.later(simulation.options.stranger_interval, Happening::Stranger);
+        simulation.schedule(simulation.options.operator_interval, SimEvent::Operator);
+        simulation.schedule(simulation.options.fault_interval, SimEvent::Fault);
+        simulation.schedule(simulation.options.disk_fault_interval, SimEvent::DiskFault);
+        simulation.schedule(simulation.options.scrub_interval, SimEvent::Scrub);
+        simulation.schedule(simulation.options.stranger_interval, SimEvent::Stranger);
         simulation
     }
 
     /// Runs both phases. Panics if an invariant breaks or progress is missing.
     pub fn run(mut self) -> Report {
         while self.report.events < self.events {
-            self.one_event();
+            self.run_next_event();
         }
-        self.demand_progress();
+        self.check_liveness();
         let over =
             || "the run is over, and the log replayed to check what clients were told".to_owned();
-        self.trace.begin(self.cluster.now, over);
-        self.history.check(&*self.workload, &self.cluster.checker.committed);
+        self.trace.begin_event(self.cluster.now, over);
+        self.history.check_against_replay(&*self.workload, &self.cluster.checker.committed);
         self.report.floods = u64::from(self.options.clients.flood);
         self.report.elections = self.cluster.checker.elections() as u64;
         self.report.committed = self.cluster.checker.committed.len() as u64;
@@ -260,20 +260,20 @@ impl<W: Workload> Simulation<W> {
         self.report
     }
 
-    fn later(&mut self, wait: Duration, happening: Happening) {
+    fn schedule(&mut self, wait: Duration, happening: SimEvent) {
         let at = self.cluster.now.after(wait);
         let seed = self.random.u64(..);
-        self.agenda.add(at, seed, happening);
+        self.agenda.push(at, seed, happening);
     }
 
     /// Whether the current event may be an intervention: a fault, or anything else that happens
     /// only to cause trouble.
-    fn intervenes(&mut self) -> bool {
-        self.may_intervene(self.seed)
+    fn may_inject(&mut self) -> bool {
+        self.may_inject_for(self.seed)
     }
 
     /// Whether the intervention with this seed is allowed; it need not be an event of its own.
-    fn may_intervene(&mut self, seed: u64) -> bool {
+    fn may_inject_for(&mut self, seed: u64) -> bool {
         let may = self.only.as_ref().is_none_or(|only| only.contains(&seed));
         if may && let Some(interventions) = &self.interventions {
             interventions.lock().expect("nobody panics with it").push(seed);
@@ -281,7 +281,7 @@ impl<W: Workload> Simulation<W> {
         may
     }
 
-    fn up_to(&mut self, longest: Duration) -> Duration {
+    fn random_delay(&mut self, longest: Duration) -> Duration {
         let nanos = u64::try_from(longest.as_nanos()).expect("short times").max(1);
         Duration::from_nanos(self.random.u64(1..=nanos))
     }
@@ -291,14 +291,14 @@ impl<W: Workload> Simulation<W> {
         self.options.election_timeout * if self.options.uneven_timeouts { 2 } else { 1 }
     }
 
-    fn runs(&self, id: NodeId) -> bool {
+    fn is_running(&self, id: NodeId) -> bool {
         self.cluster.is_up(id) && !self.paused.contains(&id)
     }
 
     /// Runs the next event on the agenda or the next timer of a node, whichever comes first.
-    fn one_event(&mut self) {
+    fn run_next_event(&mut self) {
         self.count_event();
-        let running = self.cluster.members.keys().copied().filter(|&id| self.runs(id));
+        let running = self.cluster.members.keys().copied().filter(|&id| self.is_running(id));
         let timer = running.map(|id| (self.cluster.deadline(id), id)).min();
         let next = self.agenda.next_at();
         match (timer, next) {
@@ -306,47 +306,48 @@ impl<W: Workload> Simulation<W> {
                 self.cluster.now = self.cluster.now.max(at);
                 let count = self.timers.entry(id).or_default();
                 *count += 1;
-                let seed = seed_of(seed_of(self.root, id.get()), *count);
-                self.begin(seed);
-                self.trace.note_timer(self.cluster.now, id);
-                self.trace.begin(self.cluster.now, || format!("the timer of {id} runs out"));
+                let seed = combine_seeds(combine_seeds(self.root, id.get()), *count);
+                self.begin_event(seed);
+                self.trace.record_timer(self.cluster.now, id);
+                self.trace.begin_event(self.cluster.now, || format!("the timer of {id} runs out"));
                 self.cluster.step(id, Input::Timer);
-                self.check_hanging_disk(id);
+                self.check_disk_stall_step_down(id);
                 self.poll_soon(id);
             }
             _ => {
-                let Some(Planned { at, seed, what, .. }) = self.agenda.pop() else {
+                let Some(Scheduled { at, seed, what, .. }) = self.agenda.pop() else {
                     return;
                 };
                 self.cluster.now = self.cluster.now.max(at);
-                self.begin(seed);
-                self.trace.begin(self.cluster.now, || what.to_string());
-                self.happen(what);
+                self.begin_event(seed);
+                self.trace.begin_event(self.cluster.now, || what.to_string());
+                self.handle_event(what);
             }
         }
-        self.bury_the_failed();
+        self.reap_failed_nodes();
     }
 
     /// Begins the event with this seed.
-    fn begin(&mut self, seed: u64) {
+    fn begin_event(&mut self, seed: u64) {
         self.seed = seed;
         self.trouble.hearing = None;
         self.random = fastrand::Rng::with_seed(seed);
     }
 
-    fn note(&mut self, what: impl FnOnce() -> String) {
-        self.trace.note(self.cluster.now, what);
+    fn trace(&mut self, what: impl FnOnce() -> String) {
+        self.trace.record(self.cluster.now, what);
     }
 
-    fn note_often<L: Display>(&mut self, what: &impl Hash, line: impl FnOnce() -> L) {
-        self.trace.note_often(self.cluster.now, what, line);
+    fn trace_frequent<L: Display>(&mut self, what: &impl Hash, line: impl FnOnce() -> L) {
+        self.trace.record_frequent(self.cluster.now, what, line);
     }
 
     /// Returns a node that leads, or believes that it does. If there are several, the choice is
     /// random.
-    fn leader(&mut self) -> Option<NodeId> {
-        let leads =
-            |&id: &NodeId| self.runs(id) && self.cluster.node(id).role().0 == RoleKind::Leader;
+    fn pick_leader(&mut self) -> Option<NodeId> {
+        let leads = |&id: &NodeId| {
+            self.is_running(id) && self.cluster.node(id).role().0 == RoleKind::Leader
+        };
         let leaders: Vec<NodeId> = self.cluster.ids().into_iter().filter(leads).collect();
         (!leaders.is_empty()).then(|| leaders[self.random.usize(..leaders.len())])
     }
@@ -355,15 +356,15 @@ impl<W: Workload> Simulation<W> {
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
+    use liveness::EVENTS_MAX;
 
     use super::*;
     use crate::digest_machine::DigestMachine;
     use crate::machine::Operation;
-    use progress::EVENTS_MAX;
 
-    struct Idle;
+    struct IdleWorkload;
 
-    impl Workload for Idle {
+    impl Workload for IdleWorkload {
         type Machine = DigestMachine;
 
         fn machine(&self) -> DigestMachine {
@@ -382,8 +383,8 @@ mod tests {
     /// In the last phase each event causes the next, and hardly any time passes.
     #[test]
     #[should_panic(expected = "the run drowns: 1000001 events since chaos ended")]
-    fn a_run_in_which_one_message_makes_another_ends() {
-        let mut simulation = Simulation::new(&Plan::new(1, 0), Idle, Watch::default());
+    fn event_limit_aborts_livelocked_run() {
+        let mut simulation = Simulation::new(&Plan::new(1, 0), IdleWorkload, Watch::default());
         simulation.chaos = false;
         for _ in 0..=EVENTS_MAX {
             simulation.count_event();

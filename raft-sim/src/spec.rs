@@ -69,16 +69,16 @@ struct Election {
 }
 
 /// A step that no action explains.
-struct Unexplained {
+struct Violation {
     action: &'static str,
     broken: &'static str,
 }
 
-type Explained = Result<(), Unexplained>;
+type SpecResult = Result<(), Violation>;
 
 /// Checks a precondition of an action.
-fn require(holds: bool, action: &'static str, otherwise: &'static str) -> Explained {
-    if holds { Ok(()) } else { Err(Unexplained { action, broken: otherwise }) }
+fn require(holds: bool, action: &'static str, otherwise: &'static str) -> SpecResult {
+    if holds { Ok(()) } else { Err(Violation { action, broken: otherwise }) }
 }
 
 /// Whether these servers are a majority of the voters, in a joint phase of both sets of voters.
@@ -92,12 +92,16 @@ pub(crate) fn is_quorum(configuration: &Membership, servers: &BTreeSet<NodeId>) 
 }
 
 /// Whether a message from this directory counts for the member with this number.
-fn counted(configuration: &Membership, id: NodeId, directory: Option<DirectoryId>) -> bool {
+fn counts_for_member(
+    configuration: &Membership,
+    id: NodeId,
+    directory: Option<DirectoryId>,
+) -> bool {
     configuration.directory(id).is_none_or(|named| directory.is_none_or(|it| it == named))
 }
 
 /// Whether the second configuration may follow the first (§6, thesis §4.1).
-fn may_follow(now: &Membership, next: &Membership) -> bool {
+fn is_valid_transition(now: &Membership, next: &Membership) -> bool {
     let set = |ids: &[NodeId]| ids.iter().copied().collect::<BTreeSet<NodeId>>();
     let (voters, next_voters) = (set(now.voters()), set(next.voters()));
     if !now.outgoing().is_empty() {
@@ -122,21 +126,21 @@ impl Spec {
     /// A server restarts from its disk. The disk has everything that was durable, and every
     /// promise; it may also have writes whose completion the server never learnt of. If the disk
     /// has lost data, it must know that.
-    fn restart(&mut self, id: NodeId, disk: &Durable) -> Explained {
+    fn restart(&mut self, id: NodeId, disk: &Durable) -> SpecResult {
         let refuse = |holds, why| require(holds, "Restart", why);
         let HardState { term, voted_for } = disk.hard_state;
         let Durable { lost, incarnation, .. } = *disk;
         let base = disk.base.position;
         refuse(self.committed.contains(base), "it begins behind what is not committed")?;
         let mut log = Log::default();
-        for position in self.committed.between(LogIndex(1), base.index) {
-            log.put(position);
+        for position in self.committed.positions_between(LogIndex(1), base.index) {
+            log.overwrite_from(position);
         }
         for entry in &disk.entries {
             let written = self.elections.get(&entry.term).map(|it| &it.log);
             let written = written.is_some_and(|log| log.contains(entry.position()));
             refuse(written, "it has an entry that no leader wrote")?;
-            log.put(entry.position());
+            log.overwrite_from(entry.position());
         }
         let held = disk.snapshots.last().map_or(LogPosition::ZERO, |it| it.base.position);
         refuse(self.committed.contains(held), "its snapshot is of what is not committed")?;
@@ -150,7 +154,7 @@ impl Spec {
             refuse(known, "a vote that it never gave")?;
             refuse(incarnation >= before.incarnation, "an incarnation that has passed")?;
             refuse(lost >= before.lost, "what was lost once is forgotten")?;
-            let durable = before.log.at(before.durable).expect("durable up to there");
+            let durable = before.log.position_at(before.durable).expect("durable up to there");
             refuse(log.contains(durable) || lost >= durable, "an entry that was durable is gone")?;
         }
         let has_joined = self.identities.get(&id).is_some_and(|(_, joined)| *joined);
@@ -190,7 +194,7 @@ impl Spec {
     }
 
     /// A server learns the id of the cluster, or still knows it.
-    fn learn_cluster_id(&mut self, id: NodeId, known: Option<DirectoryId>) -> Explained {
+    fn learn_cluster_id(&mut self, id: NodeId, known: Option<DirectoryId>) -> SpecResult {
         let refuse = |holds, why| require(holds, "LearnClusterId", why);
         let before = std::mem::replace(&mut self.server(id).cluster_id, known);
         refuse(before.is_none() || before == known, "the id has changed")?;
@@ -201,22 +205,22 @@ impl Spec {
     /// A server receives a message with a newer term.
     fn update_term(&mut self, id: NodeId, term: Term) {
         let server = self.server(id);
-        server.enter(term, None);
+        server.enter_term(term, None);
         server.role = RoleKind::Follower;
     }
 
     /// A server begins a campaign: after a quorum has granted its pre-vote, or with the leader's
     /// consent.
-    fn timeout(&mut self, id: NodeId, consent: bool) -> Explained {
+    fn timeout(&mut self, id: NodeId, consent: bool) -> SpecResult {
         let server = self.server(id);
         let refuse = |holds, why| require(holds, "Timeout", why);
         refuse(server.role != RoleKind::Leader, "a leader does not campaign")?;
         refuse(server.log.last() >= server.lost, "its log lacks what it had acknowledged")?;
-        refuse(server.may_have_a_vote(id), "it is no voter")?;
+        refuse(server.is_possible_voter(id), "it is no voter")?;
         server.pre_votes_granted.insert(id);
         let asked = is_quorum(&server.configuration().1, &server.pre_votes_granted);
         refuse(consent || asked, "nobody would vote for it")?;
-        server.enter(server.current_term.next(), Some(id));
+        server.enter_term(server.current_term.next(), Some(id));
         server.announced.insert(server.log.last());
         (server.role, server.consent) = (RoleKind::Candidate, consent);
         Ok(())
@@ -229,7 +233,7 @@ impl Spec {
         id: NodeId,
         from: NodeId,
         last: LogPosition,
-    ) -> Explained {
+    ) -> SpecResult {
         let server = self.server(id);
         let refuse = |holds, why| require(holds, "HandleRequestVoteRequest", why);
         refuse(server.voted_for.is_none(), "a second vote in this term")?;
@@ -242,7 +246,7 @@ impl Spec {
     /// A quorum has voted for the server. Its own vote counts only once it is on its disk. No other
     /// node has led this term, and its log has all entries that were committed in earlier terms
     /// (for existing leaders, `advance_commit_index` checks this).
-    fn become_leader(&mut self, id: NodeId, disk: &Durable) -> Explained {
+    fn become_leader(&mut self, id: NodeId, disk: &Durable) -> SpecResult {
         let committed = self.committed_before(self.servers[&id].current_term);
         let server = self.server(id);
         let refuse = |holds, why| require(holds, "BecomeLeader", why);
@@ -265,11 +269,19 @@ impl Spec {
     /// The last position that leaders of earlier terms have committed.
     fn committed_before(&self, term: Term) -> LogPosition {
         let earlier = self.elections.range(..term).map(|(_, election)| election.commit_index);
-        self.committed.at(earlier.max().unwrap_or_default()).expect("committed up to there")
+        self.committed
+            .position_at(earlier.max().unwrap_or_default())
+            .expect("committed up to there")
     }
 
     /// A leader appends an entry: the no-op that opens its term, a command, or a configuration.
-    fn client_request(&mut self, id: NodeId, entry: &Entry, opens: bool, asked: bool) -> Explained {
+    fn client_request(
+        &mut self,
+        id: NodeId,
+        entry: &Entry,
+        opens: bool,
+        asked: bool,
+    ) -> SpecResult {
         let server = self.servers.get_mut(&id).expect("a server that moves was started");
         let refuse = |holds, why| require(holds, "ClientRequest", why);
         refuse(server.role == RoleKind::Leader, "only a leader takes entries")?;
@@ -281,22 +293,23 @@ impl Spec {
             Payload::Membership(next) => {
                 let refuse = |holds, why| require(holds, "ChangeMembership", why);
                 let (since, now) = server.configuration();
-                let commit = server.log.at(server.commit_index).expect("committed up to there");
+                let commit =
+                    server.log.position_at(server.commit_index).expect("committed up to there");
                 refuse(!opens && commit.term == entry.term, "nothing is committed in this term")?;
                 refuse(*since <= commit.index, "the change before is not committed")?;
-                refuse(may_follow(now, next), "majorities that may not meet")?;
+                refuse(is_valid_transition(now, next), "majorities that may not meet")?;
                 self.configurations.insert(entry.position(), next.clone());
             }
         }
-        server.put(entry);
+        server.put_entry(entry);
         let election = self.elections.get_mut(&entry.term).expect("a leader was elected");
-        election.log.put(entry.position());
+        election.log.overwrite_from(entry.position());
         Ok(())
     }
 
     /// A follower appends the entries of a message from the leader. It keeps the entries that it
     /// already has, with all later ones, unless they conflict.
-    fn append_entries(&mut self, id: NodeId, prev: LogPosition, entries: &[Entry]) -> Explained {
+    fn append_entries(&mut self, id: NodeId, prev: LogPosition, entries: &[Entry]) -> SpecResult {
         let server = self.server(id);
         let refuse = |holds, why| require(holds, "AppendEntries", why);
         refuse(server.role == RoleKind::Follower, "only a follower appends")?;
@@ -304,7 +317,7 @@ impl Spec {
         for entry in entries {
             if !server.log.contains(entry.position()) {
                 refuse(entry.index > server.commit_index, "a committed entry is replaced")?;
-                server.put(entry);
+                server.put_entry(entry);
             }
         }
         Ok(())
@@ -312,24 +325,24 @@ impl Spec {
 
     /// A leader commits an entry of its own term that a quorum has acknowledged; its own disk
     /// counts.
-    fn advance_commit_index(&mut self, id: NodeId, to: LogIndex, disk: &Durable) -> Explained {
+    fn advance_commit_index(&mut self, id: NodeId, to: LogIndex, disk: &Durable) -> SpecResult {
         let server = self.servers.get_mut(&id).expect("a server that moves was started");
         let refuse = |holds, why| require(holds, "AdvanceCommitIndex", why);
-        let position = server.log.at(to);
+        let position = server.log.position_at(to);
         refuse(position.is_some_and(|it| it.term == server.current_term), "not of its term")?;
         let acknowledged = server.match_index.iter().filter(|&(&peer, &(directory, _, index))| {
-            index >= to && counted(&server.configuration().1, peer, directory)
+            index >= to && counts_for_member(&server.configuration().1, peer, directory)
         });
         let mut agree: BTreeSet<NodeId> = acknowledged.map(|(&peer, _)| peer).collect();
         if position.is_some_and(|position| disk.contains(position)) {
             agree.insert(id);
         }
         refuse(is_quorum(&server.configuration().1, &agree), "no quorum has it on disk")?;
-        for position in server.log.between(server.commit_index.next(), to) {
+        for position in server.log.positions_between(server.commit_index.next(), to) {
             let known = position.index <= self.committed.last().index;
             refuse(!known || self.committed.contains(position), "State Machine Safety")?;
             if !known {
-                self.committed.put(position);
+                self.committed.overwrite_from(position);
             }
         }
         server.commit_index = to;
@@ -343,22 +356,21 @@ impl Spec {
 
     /// A follower learns the commit index from the leader of its term, as far as its log matches
     /// the leader's.
-    fn learn_commit_index(&mut self, id: NodeId, to: LogIndex) -> Explained {
+    fn learn_commit_index(&mut self, id: NodeId, to: LogIndex) -> SpecResult {
         let server = self.servers.get_mut(&id).expect("a server that moves was started");
         let refuse = |holds, why| require(holds, "LearnCommitIndex", why);
         refuse(server.role == RoleKind::Follower, "only a follower learns it")?;
         let leader = self.elections.get(&server.current_term);
-        let leader =
-            leader.ok_or(Unexplained { action: "LearnCommitIndex", broken: "from whom" })?;
+        let leader = leader.ok_or(Violation { action: "LearnCommitIndex", broken: "from whom" })?;
         refuse(to <= leader.commit_index, "the leader has not committed that much")?;
-        refuse(server.log.agrees(&leader.log, to), "its log is not the leader's")?;
+        refuse(server.log.matches_up_to(&leader.log, to), "its log is not the leader's")?;
         server.commit_index = to;
         Ok(())
     }
 
     /// A snapshot of committed entries has arrived. It replaces a log that lacks its last entry; a
     /// log that has the entry only learns that it is committed.
-    fn install_snapshot(&mut self, id: NodeId, upto: LogPosition, replaces: bool) -> Explained {
+    fn install_snapshot(&mut self, id: NodeId, upto: LogPosition, replaces: bool) -> SpecResult {
         let server = self.servers.get_mut(&id).expect("a server that moves was started");
         let refuse = |holds, why| require(holds, "InstallSnapshot", why);
         refuse(self.committed.contains(upto), "of what is not committed")?;
@@ -366,9 +378,10 @@ impl Spec {
         refuse(server.log.contains(upto) != replaces, "in place of a log that has it")?;
         if replaces {
             refuse(server.role != RoleKind::Leader, "at a leader")?;
-            server.log.cut(server.commit_index);
-            for position in self.committed.between(server.commit_index.next(), upto.index) {
-                server.log.put(position);
+            server.log.truncate_after(server.commit_index);
+            for position in self.committed.positions_between(server.commit_index.next(), upto.index)
+            {
+                server.log.overwrite_from(position);
             }
             server.base = upto;
         }
@@ -387,7 +400,7 @@ impl Spec {
 
     /// A server removes entries from its log that a snapshot on its disk covers, if they are
     /// committed and durable.
-    fn compact_log(&mut self, id: NodeId, base: LogPosition, disk: &Durable) -> Explained {
+    fn compact_log(&mut self, id: NodeId, base: LogPosition, disk: &Durable) -> SpecResult {
         let server = self.server(id);
         let refuse = |holds, why| require(holds, "CompactLog", why);
         refuse(base.index > server.base.index, "what was compacted is back")?;

@@ -43,12 +43,12 @@ pub fn shows(event: &Event) -> bool {
 }
 
 /// Whether a trace shows this event. A trace has no status at its end, so it also shows commits.
-pub(crate) fn shows_in_story(event: &Event) -> bool {
+pub(crate) fn shows_in_trace(event: &Event) -> bool {
     shows(event) || matches!(event, Event::Committed { .. })
 }
 
 /// `n1 ⇄ n2, n3 → n1`: links that are cut, or slow.
-pub(crate) fn links(links: &[(NodeId, NodeId)]) -> String {
+pub(crate) fn format_links(links: &[(NodeId, NodeId)]) -> String {
     let mut parts = Vec::new();
     for (place, &(from, to)) in links.iter().enumerate() {
         match links.iter().position(|&link| link == (to, from)) {
@@ -61,13 +61,13 @@ pub(crate) fn links(links: &[(NodeId, NodeId)]) -> String {
 }
 
 /// `n1 n2`.
-pub(crate) fn nodes<'a>(ids: impl IntoIterator<Item = &'a NodeId>) -> String {
+pub(crate) fn format_nodes<'a>(ids: impl IntoIterator<Item = &'a NodeId>) -> String {
     let ids: Vec<String> = ids.into_iter().map(ToString::to_string).collect();
     ids.join(" ")
 }
 
 /// `taken, 46@2`, `refused, it would lose its majority`: the answer of a node to a request.
-pub(crate) fn taken<T: Display, E: Display>(taken: &Result<T, E>) -> String {
+pub(crate) fn format_result<T: Display, E: Display>(taken: &Result<T, E>) -> String {
     match taken {
         Ok(what) => format!("taken, {what}"),
         Err(why) => format!("refused, {why}"),
@@ -75,7 +75,7 @@ pub(crate) fn taken<T: Display, E: Display>(taken: &Result<T, E>) -> String {
 }
 
 /// `2 entries in 1 segment`, and everything unusual that a start found.
-pub(crate) fn found(found: &RecoveryReport) -> String {
+pub(crate) fn format_recovery(found: &RecoveryReport) -> String {
     let RecoveryReport {
         segments,
         entries,
@@ -160,7 +160,7 @@ pub fn event(id: NodeId, event: &Event) -> String {
 /// `proposal 2@1..4@1 committed`.
 pub fn proposal(outcome: &ProposalOutcome) -> String {
     let ProposalOutcome { first, last, fate } = outcome;
-    let fate = fate_name(*fate);
+    let fate = outcome_name(*fate);
     if first == last {
         format!("proposal {first} {fate}")
     } else {
@@ -170,10 +170,10 @@ pub fn proposal(outcome: &ProposalOutcome) -> String {
 
 /// `change 2@1 committed`.
 pub fn change(outcome: &ChangeOutcome) -> String {
-    format!("change {} {}", outcome.change, fate_name(outcome.fate))
+    format!("change {} {}", outcome.change, outcome_name(outcome.fate))
 }
 
-fn fate_name(fate: Fate) -> &'static str {
+fn outcome_name(fate: Fate) -> &'static str {
     match fate {
         Fate::Committed => "committed",
         Fate::Superseded => "superseded",
@@ -208,7 +208,7 @@ pub fn status(node: &Node) -> String {
     let vote = node_or_none(status.voted_for);
     let (durable, commit) = (status.durable, status.commit);
     let _infallible = write!(text, " vote={vote} last={last} durable={durable} commit={commit}");
-    text.push_str(&unusual(&status));
+    text.push_str(&format_status_extras(&status));
     for peer in &status.peers {
         let (id, matches, next) = (peer.id, peer.match_index, peer.next_index);
         let _infallible = write!(text, "\n  {id} match={matches} next={next}");
@@ -227,7 +227,7 @@ pub fn status(node: &Node) -> String {
 }
 
 /// The parts of a status that are shown only if they differ from the usual.
-fn unusual(status: &Status) -> String {
+fn format_status_extras(status: &Status) -> String {
     let mut text = String::new();
     if status.base > LogPosition::ZERO {
         let _infallible = write!(text, " base={}", status.base);

@@ -206,9 +206,9 @@ pub type SyncState = Box<dyn FnOnce() -> io::Result<LogPosition> + Send>;
 
 /// A point-in-time view of the state for a snapshot, as the function that writes it.
 #[doc(alias = "SnapshotSource")]
-pub struct Capture(Box<Writing>);
+pub struct Capture(Box<WriteFn>);
 
-type Writing = dyn FnOnce(&mut dyn io::Write) -> io::Result<()> + Send;
+type WriteFn = dyn FnOnce(&mut dyn io::Write) -> io::Result<()> + Send;
 
 impl Capture {
     /// A capture that `write` writes, on its own thread. The writer is buffered, so small pieces

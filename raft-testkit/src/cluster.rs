@@ -25,7 +25,7 @@ pub use observed::Observed;
 pub use random_run::Client;
 
 /// How long a test waits for what a healthy cluster does within seconds.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TEST_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The timeout of one attempt of a request that is retried.
 const TRY_TIME: Duration = Duration::from_secs(2);
@@ -76,11 +76,11 @@ impl<S: StateMachine> SimCluster<S> {
             configure: Box::new(configure),
             journal: Journal::default(),
         };
-        cluster.members().into_iter().for_each(|id| cluster.install(id, false));
+        cluster.members().into_iter().for_each(|id| cluster.install_node(id, false));
         cluster
     }
 
-    fn install(&self, id: NodeId, join: bool) {
+    fn install_node(&self, id: NodeId, join: bool) {
         let address = |id| (id, format!("{id}:{PORT}"));
         let peers = self.members().into_iter().chain([id]).map(address).collect();
         let mut config = NodeConfig::new("sim", id, "data", ([0; 4], PORT).into(), peers);
@@ -171,7 +171,7 @@ impl<S: StateMachine> SimCluster<S> {
     /// # Panics
     /// If there is none within a minute.
     pub async fn leader(&self) -> NodeId {
-        self.world.timeout(PATIENCE, self.world.until(|| self.find_leader().is_some())).await;
+        self.world.timeout(TEST_TIMEOUT, self.world.until(|| self.find_leader().is_some())).await;
         self.find_leader().unwrap_or_else(|| self.fail("no leader is elected"))
     }
 
@@ -221,7 +221,7 @@ impl<S: StateMachine> SimCluster<S> {
         let (command, journal) = (command.into(), self.journal.clone());
         let propose = async move |node: RaftHandle<_>| {
             let applied = node.propose(command.clone()).await?;
-            journal.acknowledge(id, &command, &applied);
+            journal.record_ack(id, &command, &applied);
             Ok(applied)
         };
         self.call(id, propose).await.unwrap_or(Err(Unknown::ShuttingDown.into()))
@@ -250,9 +250,9 @@ impl<S: StateMachine> SimCluster<S> {
     pub async fn add_member(&self) -> NodeId {
         let id = NodeId::new(self.nodes.borrow().len() as u64 + 1).expect("it is not zero");
         tracing::info!("{id} is added");
-        self.install(id, true);
+        self.install_node(id, true);
         self.members.borrow_mut().push(id);
-        self.order(id, async move |node| {
+        self.retry_membership_change(id, async move |node| {
             node.add_member(id, &format!("{id}:{PORT}"), TRY_TIME).await?;
             node.promote(id, TRY_TIME).await
         })
@@ -266,19 +266,20 @@ impl<S: StateMachine> SimCluster<S> {
     /// If that takes more than a minute, or it is the only member.
     pub async fn remove_member(&self, id: NodeId) {
         tracing::info!("{id} is removed");
-        self.order(id, async move |node| node.remove_member(id, TRY_TIME).await).await;
+        self.retry_membership_change(id, async move |node| node.remove_member(id, TRY_TIME).await)
+            .await;
         self.members.borrow_mut().retain(|&member| member != id);
         self.crash(id);
     }
 
     /// Repeats a change of the member `id` at the others until it succeeds.
-    async fn order(
+    async fn retry_membership_change(
         &self,
         id: NodeId,
         change: impl AsyncFnOnce(RaftHandle<Observed<S>>) -> Result<(), OrderError> + Copy + 'static,
     ) {
         let others: Vec<NodeId> = self.members().into_iter().filter(|&it| it != id).collect();
-        let (deadline, mut last) = (self.world.now() + PATIENCE, None);
+        let (deadline, mut last) = (self.world.now() + TEST_TIMEOUT, None);
         for &other in others.iter().cycle().take_while(|_| self.world.now() < deadline) {
             match self.world.timeout(TRY_TIME * 2, self.call(other, change)).await.flatten() {
                 Some(Ok(())) => return,

@@ -13,7 +13,7 @@ pub(crate) const SYNC_TIME_MAX: Duration = Duration::from_millis(2);
 
 /// The state of a machine's disk beside its content.
 #[derive(Debug)]
-pub(crate) struct Control {
+pub(crate) struct DiskControl {
     pub(crate) sync_time_max: Duration,
     /// How many more changes succeed before the power fails.
     pub(crate) changes_left: Option<u32>,
@@ -24,7 +24,7 @@ pub(crate) struct Control {
     pub(crate) is_deleted: bool,
 }
 
-impl Default for Control {
+impl Default for DiskControl {
     fn default() -> Self {
         Self {
             sync_time_max: SYNC_TIME_MAX,
@@ -39,7 +39,7 @@ impl Default for Control {
 /// A disk or a file, with the control of its machine.
 pub(crate) struct Timed<T> {
     pub(crate) inner: T,
-    pub(crate) control: Arc<Mutex<Control>>,
+    pub(crate) control: Arc<Mutex<DiskControl>>,
 }
 
 impl<T> Timed<T> {
@@ -51,23 +51,23 @@ impl<T> Timed<T> {
             return Ok(());
         }
         drop(control);
-        self.wait(Duration::MAX, |_| true);
+        self.sleep_while(Duration::MAX, |_| true);
         Err(io::Error::other("the power has failed"))
     }
 
     fn before_sync(&self) -> io::Result<()> {
         let max = lock(&self.control).sync_time_max;
         let time = max.mul_f64((raft_env::random() % 1024) as f64 / 1024.0);
-        self.wait(time, |control| control.sync_time_max == max);
+        self.sleep_while(time, |control| control.sync_time_max == max);
         self.before_change()
     }
 
-    fn wait(&self, time: Duration, lasts: impl Fn(&Control) -> bool) {
-        let lasts = |control: &mut Control| !control.is_hurried && lasts(control);
+    fn sleep_while(&self, time: Duration, lasts: impl Fn(&DiskControl) -> bool) {
+        let lasts = |control: &mut DiskControl| !control.is_hurried && lasts(control);
         drop(wait_while(&Condvar::new(), &self.control, Some(time), lasts));
     }
 
-    fn file(&self, inner: Box<dyn DiskFile>) -> Box<dyn DiskFile> {
+    fn wrap_file(&self, inner: Box<dyn DiskFile>) -> Box<dyn DiskFile> {
         Box::new(Timed { inner, control: Arc::clone(&self.control) })
     }
 }
@@ -82,15 +82,15 @@ impl Disk for Timed<SimDisk> {
         if lock(&self.control).is_deleted {
             return Err(io::ErrorKind::NotFound.into());
         }
-        Ok(self.file(self.inner.create(name)?))
+        Ok(self.wrap_file(self.inner.create(name)?))
     }
 
     fn open(&self, name: &str) -> io::Result<Box<dyn DiskFile>> {
-        Ok(self.file(self.inner.open(name)?))
+        Ok(self.wrap_file(self.inner.open(name)?))
     }
 
     fn open_to_write(&self, name: &str) -> io::Result<Box<dyn DiskFile>> {
-        Ok(self.file(self.inner.open_to_write(name)?))
+        Ok(self.wrap_file(self.inner.open_to_write(name)?))
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {

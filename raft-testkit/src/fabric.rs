@@ -126,11 +126,11 @@ impl Fabric {
     }
 
     /// Takes what the TCP stacks have to send.
-    pub(crate) fn collect(&mut self, now: Duration) {
+    pub(crate) fn collect_outgoing(&mut self, now: Duration) {
         let mut packets = std::mem::take(&mut self.outgoing);
         self.net.egress_all(&mut packets);
         // tokio drops the tasks of a killed process in an order that other runtimes influence.
-        packets.sort_by_key(flow_of);
+        packets.sort_by_key(flow_id);
         for packet in packets.drain(..) {
             if is_bare_ack(&packet) {
                 self.net.deliver(packet);
@@ -142,7 +142,7 @@ impl Fabric {
     }
 
     fn send(&mut self, now: Duration, packet: Packet) {
-        let (id, ends) = (flow_of(&packet), (packet.src, packet.dst));
+        let (id, ends) = (flow_id(&packet), (packet.src, packet.dst));
         (now, id, packet.size()).hash(&mut self.digest);
         let link = self.links.get(&ends).copied().unwrap_or_default();
         let mut arrival = now;
@@ -161,7 +161,7 @@ impl Fabric {
     }
 
     /// The next packet that has arrived.
-    pub(crate) fn arrived(&mut self, now: Duration) -> Option<Packet> {
+    pub(crate) fn pop_arrived(&mut self, now: Duration) -> Option<Packet> {
         while self.next_arrival()? <= now {
             let Reverse((_, id @ (from, to, ..))) = self.arrivals.pop()?;
             let link = self.links.get(&(from, to)).copied().unwrap_or_default();
@@ -189,7 +189,7 @@ impl Fabric {
     }
 }
 
-fn flow_of(packet: &Packet) -> FlowId {
+fn flow_id(packet: &Packet) -> FlowId {
     match &packet.payload {
         Transport::Tcp(it) => (packet.src, packet.dst, it.src_port, it.dst_port),
         Transport::Udp(it) => (packet.src, packet.dst, it.src_port, it.dst_port),

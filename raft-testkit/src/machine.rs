@@ -14,10 +14,10 @@ use raft_env::sync::lock;
 use raft_wal::sim::SimDisk;
 use tokio::sync::oneshot;
 
-use crate::disk::{Control, SYNC_TIME_MAX};
+use crate::disk::{DiskControl, SYNC_TIME_MAX};
 use crate::fabric::Fabric;
 use crate::process::{Hardware, Process};
-use crate::sockets::{Directory, Dns, Sockets};
+use crate::sockets::{Dns, NetworkRegistry, Sockets};
 use crate::trace::Trace;
 
 /// The state that the machines of a world share.
@@ -25,7 +25,7 @@ pub(crate) struct Shared {
     pub(crate) now: Cell<Duration>,
     pub(crate) rng: RefCell<Rng>,
     pub(crate) fabric: RefCell<Fabric>,
-    pub(crate) directory: Arc<Mutex<Directory>>,
+    pub(crate) directory: Arc<Mutex<NetworkRegistry>>,
     pub(crate) trace: Trace,
 }
 
@@ -120,7 +120,7 @@ impl Machine {
     /// Whether it has a process that is neither paused nor suspended.
     #[must_use]
     pub fn is_running(&self) -> bool {
-        self.due().is_some()
+        self.next_due().is_some()
     }
 
     /// Kills the process, as `kill -9` does: its connections close, and all its writes stay.
@@ -136,7 +136,7 @@ impl Machine {
             self.0.shared.trace.lines().is_muted = false;
         }
         let mut control = lock(&control);
-        *control = Control { sync_time_max: control.sync_time_max, ..Control::default() };
+        *control = DiskControl { sync_time_max: control.sync_time_max, ..DiskControl::default() };
     }
 
     /// Power loss: a random part of what is not synced is lost, and nothing answers at its address.
@@ -153,7 +153,7 @@ impl Machine {
     /// to the disk.
     #[doc(alias = "crash_point")]
     pub fn power_off_after(&self, changes: u32) {
-        self.control(|control| control.changes_left = Some(changes));
+        self.with_disk_control(|control| control.changes_left = Some(changes));
     }
 
     /// Stops the process, as `SIGSTOP` does. Its clocks go on, and its sockets receive.
@@ -176,7 +176,7 @@ impl Machine {
         let Some(halt) = self.0.halt.take() else { return };
         self.0.shared.fabric.borrow_mut().online.insert(self.ip());
         let now = self.0.shared.now.get();
-        self.run(|process| process.skip(now, halt == Halt::Suspended));
+        self.with_process(|process| process.skip_time(now, halt == Halt::Suspended));
     }
 
     /// Lets the threads whose name begins with `prefix` hang at one of their next waits, with any
@@ -217,22 +217,22 @@ impl Machine {
         for name in disk.names() {
             disk.take(&name);
         }
-        self.control(|control| control.is_deleted = self.0.process.borrow().is_some());
+        self.with_disk_control(|control| control.is_deleted = self.0.process.borrow().is_some());
     }
 
     /// Fsync latency: lets each sync take a random time up to this one; `None` for a healthy disk.
     /// Syncs in flight end now.
     #[doc(alias = "fsync_latency")]
     pub fn set_sync_time(&self, max: Option<Duration>) {
-        self.control(|control| control.sync_time_max = max.unwrap_or(SYNC_TIME_MAX));
+        self.with_disk_control(|control| control.sync_time_max = max.unwrap_or(SYNC_TIME_MAX));
     }
 
-    fn control<T>(&self, change: impl FnOnce(&mut Control) -> T) -> T {
+    fn with_disk_control<T>(&self, change: impl FnOnce(&mut DiskControl) -> T) -> T {
         change(&mut lock(&self.0.hardware.borrow().control))
     }
 
     /// When the process must run next.
-    pub(crate) fn due(&self) -> Option<Duration> {
+    pub(crate) fn next_due(&self) -> Option<Duration> {
         let process = self.0.process.borrow();
         process.as_ref().filter(|_| self.0.halt.get().is_none()).map(|process| process.due)
     }
@@ -240,8 +240,8 @@ impl Machine {
     /// Brings the process up to date before something happens to it, and lets it run in this tick.
     pub(crate) fn wake(&self) {
         let now = self.0.shared.now.get();
-        if self.due().is_some_and(|due| due > now) {
-            self.run(|process| {
+        if self.next_due().is_some_and(|due| due > now) {
+            self.with_process(|process| {
                 process.run_tasks(now);
                 process.due = now;
             });
@@ -250,14 +250,14 @@ impl Machine {
 
     pub(crate) fn step(&self, idle_until: Duration) {
         let now = self.0.shared.now.get();
-        self.run(|process| process.step(now, idle_until));
-        if self.control(|control| control.has_lost_power) {
+        self.with_process(|process| process.step(now, idle_until));
+        if self.with_disk_control(|control| control.has_lost_power) {
             tracing::info!("{} loses its power", self.name());
             self.power_off();
         }
     }
 
-    fn run(&self, work: impl FnOnce(&mut Process)) {
+    fn with_process(&self, work: impl FnOnce(&mut Process)) {
         let trace = &self.0.shared.trace;
         trace.lines().source = Some(Arc::clone(&self.0.name));
         self.0.process.borrow_mut().as_mut().map(work);

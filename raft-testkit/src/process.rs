@@ -17,7 +17,7 @@ use tokio::task::LocalSet;
 use tokio::time::Instant;
 use turmoil_net::HostId;
 
-use crate::disk::{Control, Timed};
+use crate::disk::{DiskControl, Timed};
 use crate::sockets::Sockets;
 use crate::threads::Threads;
 
@@ -31,7 +31,7 @@ const EPOCH: Duration = Duration::from_secs(1_767_614_400);
 #[derive(Clone)]
 pub(crate) struct Hardware {
     pub(crate) disk: SimDisk,
-    pub(crate) control: Arc<Mutex<Control>>,
+    pub(crate) control: Arc<Mutex<DiskControl>>,
     pub(crate) sockets: Sockets,
     pub(crate) clock_offset_ms: Rc<Cell<i64>>,
 }
@@ -48,7 +48,7 @@ struct System {
 
 impl System {
     /// The time of the world as far as this process has got.
-    fn time(&self) -> Duration {
+    fn world_time(&self) -> Duration {
         self.started.1 + self.started.0.elapsed() + self.suspended.get()
     }
 
@@ -63,7 +63,7 @@ impl System {
         let stalled = self.threads.stall(None);
         lock(&self.hardware.control).is_hurried = true;
         let is_ready = (0..ROUNDS_MAX).any(|_| {
-            self.threads.round();
+            self.threads.run_round();
             ready()
         });
         lock(&self.hardware.control).is_hurried = false;
@@ -78,7 +78,7 @@ impl Environment for System {
     }
 
     fn wall_clock(&self) -> SystemTime {
-        let millis = (EPOCH + self.time()).as_millis() as u64;
+        let millis = (EPOCH + self.world_time()).as_millis() as u64;
         let offset = self.hardware.clock_offset_ms.get();
         UNIX_EPOCH + Duration::from_millis(millis.saturating_add_signed(offset))
     }
@@ -175,7 +175,7 @@ impl Process {
 
     /// Skips the time up to now, in which the process did not run. The monotonic clock misses it if
     /// the machine was suspended.
-    pub(crate) fn skip(&mut self, now: Duration, was_suspended: bool) {
+    pub(crate) fn skip_time(&mut self, now: Duration, was_suspended: bool) {
         let missed = now.saturating_sub(self.time);
         (self.time, self.due) = (self.time + missed, now);
         if was_suspended {

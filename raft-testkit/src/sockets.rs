@@ -29,7 +29,7 @@ pub enum Dns {
 
 /// The names and ports of all machines.
 #[derive(Debug, Default)]
-pub(crate) struct Directory {
+pub(crate) struct NetworkRegistry {
     pub(crate) names: BTreeMap<String, IpAddr>,
     /// The port that each listener really has. turmoil-net lacks `SO_REUSEADDR`, so the connections
     /// of a killed process would keep the next one from its port.
@@ -40,7 +40,7 @@ pub(crate) struct Directory {
 #[derive(Clone, Debug)]
 pub(crate) struct Sockets {
     pub(crate) ip: IpAddr,
-    pub(crate) directory: Arc<Mutex<Directory>>,
+    pub(crate) directory: Arc<Mutex<NetworkRegistry>>,
     pub(crate) dns: Arc<Mutex<Dns>>,
 }
 
@@ -88,7 +88,7 @@ impl Network for Sockets {
 struct Port {
     listener: TcpListener,
     public: SocketAddr,
-    directory: Arc<Mutex<Directory>>,
+    directory: Arc<Mutex<NetworkRegistry>>,
 }
 
 impl Drop for Port {

@@ -83,13 +83,13 @@ impl Threads {
 
     /// Runs the threads until all wait. Returns when they or the tasks need their next turn.
     pub(crate) fn run(&self) -> Option<Instant> {
-        let rounds = (0..ROUNDS_MAX).take_while(|_| self.round()).count();
+        let rounds = (0..ROUNDS_MAX).take_while(|_| self.run_round()).count();
         // A thread that has done something may have woken a task.
         if rounds > 0 { Some(Instant::now()) } else { self.wake_at.get() }
     }
 
     /// Resumes each thread once. Returns whether any has done something.
-    pub(crate) fn round(&self) -> bool {
+    pub(crate) fn run_round(&self) -> bool {
         self.wake_at.set(None);
         let mut threads = self.all.take();
         self.rng.borrow_mut().shuffle(&mut threads);
@@ -148,7 +148,7 @@ impl Threads {
     pub(crate) fn kill(&self) {
         self.is_killed.set(true);
         self.stall(None);
-        while self.round() {}
+        while self.run_round() {}
     }
 }
 

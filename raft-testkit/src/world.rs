@@ -116,18 +116,18 @@ impl World {
     fn step(&self) {
         let Shared { now, fabric, trace, .. } = &*self.0.shared;
         let machines = self.0.machines.borrow();
-        let arrived = || fabric.borrow_mut().arrived(now.get());
+        let arrived = || fabric.borrow_mut().pop_arrived(now.get());
         while let Some(packet) = arrived() {
             machines.iter().filter(|it| it.ip() == packet.dst).for_each(Machine::wake);
             fabric.borrow().deliver(packet);
         }
         let idle_until = self.idle_until();
-        let is_due = |machine: &&Machine| machine.due().is_some_and(|due| due <= now.get());
+        let is_due = |machine: &&Machine| machine.next_due().is_some_and(|due| due <= now.get());
         machines.iter().filter(is_due).for_each(|machine| machine.step(idle_until));
         let end = now.get() + TICK;
         let mut fabric = fabric.borrow_mut();
-        fabric.collect(end);
-        let next = machines.iter().filter_map(Machine::due).chain(fabric.next_arrival());
+        fabric.collect_outgoing(end);
+        let next = machines.iter().filter_map(Machine::next_due).chain(fabric.next_arrival());
         let next = next.fold(self.0.test_due.get(), Duration::min).max(end);
         now.set(Duration::from_millis(next.as_nanos().div_ceil(TICK.as_nanos()) as u64));
         trace.lines().now = now.get();

@@ -66,7 +66,7 @@ impl StateMachine for Register {
 }
 
 #[tokio::test]
-async fn cluster_on_pipes_and_disks_in_memory_keeps_a_command_over_a_restart() {
+async fn cluster_on_custom_network_and_disks_survives_restart() {
     let pipes = Arc::new(Pipes::default());
     let ids = || (1..=3).filter_map(NodeId::new);
     let peers: BTreeMap<_, _> = ids().map(|id| (id, format!("127.0.0.1:{}", id.get()))).collect();

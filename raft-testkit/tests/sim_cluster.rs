@@ -117,7 +117,7 @@ impl StateMachine for Counter {
 }
 
 /// Opens the database of a node, which outlives its process.
-fn counters(bug: Bug) -> impl FnMut(&Boot) -> Counter {
+fn counter_factory(bug: Bug) -> impl FnMut(&Boot) -> Counter {
     let mut databases = BTreeMap::<_, Arc<Mutex<Database>>>::new();
     move |boot| {
         let database = Arc::clone(databases.entry(boot.id).or_default());
@@ -132,7 +132,7 @@ fn counters(bug: Bug) -> impl FnMut(&Boot) -> Counter {
 /// Returns the trace.
 fn random_run(seed: u64, bug: Bug) -> String {
     World::run(seed, async |world| {
-        let cluster = SimCluster::start(&world, 3, counters(bug));
+        let cluster = SimCluster::start(&world, 3, counter_factory(bug));
         let acknowledged = Cell::new(0);
         cluster
             .run_with_faults(Duration::from_secs(4), Counter::count, async |client| {
@@ -164,32 +164,32 @@ fn assert_wrong_count(bug: Bug) {
 }
 
 #[test]
-fn random_run_with_a_correct_state_machine_passes_and_replays() {
+fn random_run_passes_and_replays_for_correct_machine() {
     let seeds = std::env::var("CLUSTER_SEEDS").map_or(2, |seeds| seeds.parse().unwrap());
     let traces: Vec<_> = (0..seeds).map(|seed| random_run(seed, Bug::None)).collect();
     assert!(traces[0] == random_run(0, Bug::None) || !World::IS_DETERMINISTIC);
 }
 
 #[test]
-fn random_run_with_an_apply_that_is_blind_to_its_batch_fails() {
+fn random_run_detects_apply_ignoring_uncommitted_batch() {
     assert_wrong_count(Bug::BlindToItsBatch);
 }
 
 #[test]
-fn random_run_with_a_capture_that_reads_late_fails() {
+fn random_run_detects_late_snapshot_capture() {
     assert_wrong_count(Bug::LateCapture);
 }
 
 #[test]
-fn random_run_with_a_capture_that_fails_says_so() {
+fn random_run_reports_failing_snapshot_capture() {
     let failure = first_failure(Bug::FailingCapture);
     assert!(failure.contains("cannot write a snapshot: planted"), "{failure}");
 }
 
 #[test]
-fn leader_after_an_isolation_is_another_node() {
+fn isolating_leader_elects_another_node() {
     World::run(1, async |world| {
-        let cluster = SimCluster::start(&world, 3, counters(Bug::None));
+        let cluster = SimCluster::start(&world, 3, counter_factory(Bug::None));
         let old = cluster.leader().await;
         cluster.isolate(old);
         assert_ne!(cluster.leader().await, old);
@@ -197,25 +197,25 @@ fn leader_after_an_isolation_is_another_node() {
 }
 
 #[test]
-fn random_run_with_a_sync_that_does_nothing_fails() {
+fn random_run_detects_noop_sync() {
     let failure = first_failure(Bug::SyncDoesNothing);
     assert!(failure.contains("does not start") && failure.contains("must reach"), "{failure}");
 }
 
 #[test]
-fn random_run_with_a_position_ahead_of_the_data_fails() {
+fn random_run_detects_saved_position_ahead_of_data() {
     assert_wrong_count(Bug::PositionAheadOfData);
 }
 
 #[test]
-fn random_run_with_a_restore_that_keeps_old_rows_fails() {
+fn random_run_detects_restore_keeping_old_rows() {
     assert_wrong_count(Bug::RestoreKeepsOldRows);
 }
 
 #[test]
-fn cluster_that_loses_its_leader_and_replaces_it_keeps_its_commands() {
+fn cluster_keeps_commands_after_leader_replacement() {
     World::run(1, async |world| {
-        let cluster = SimCluster::start(&world, 3, counters(Bug::None));
+        let cluster = SimCluster::start(&world, 3, counter_factory(Bug::None));
         let old = cluster.leader().await;
         cluster.propose(old, "+").await.unwrap();
         cluster.isolate(old);
@@ -235,7 +235,7 @@ fn cluster_that_loses_its_leader_and_replaces_it_keeps_its_commands() {
 }
 
 /// Proposes a random number of commands, and returns a random member.
-async fn after_some_commands(world: &World, cluster: &SimCluster<Counter>) -> NodeId {
+async fn propose_some_and_pick_member(world: &World, cluster: &SimCluster<Counter>) -> NodeId {
     let leader = cluster.leader().await;
     for _ in 0..1 + world.random() % 8 {
         cluster.propose(leader, "+").await.expect("nothing is broken");
@@ -246,18 +246,18 @@ async fn after_some_commands(world: &World, cluster: &SimCluster<Counter>) -> No
 
 /// An operator puts back the wrong files.
 #[test]
-fn node_with_the_database_of_another_cluster_stops_or_agrees() {
+fn node_with_foreign_database_stops_or_converges() {
     for seed in 1..=4 {
         let foreign = World::run(1000 + seed, async |world| {
-            let cluster = SimCluster::start(&world, 3, counters(Bug::None));
-            let id = after_some_commands(&world, &cluster).await;
+            let cluster = SimCluster::start(&world, 3, counter_factory(Bug::None));
+            let id = propose_some_and_pick_member(&world, &cluster).await;
             world.sleep(Duration::from_millis(300)).await;
             let copy = cluster.query(id, Linearizable, |it| *lock(&it.database)).await.unwrap();
             // Other commands have brought it to the same position.
             Database { committed: (copy.committed.0 + 100, copy.committed.1), ..copy }
         });
         World::run(seed, async |world| {
-            let mut open = counters(Bug::None);
+            let mut open = counter_factory(Bug::None);
             let cluster = SimCluster::start(&world, 3, move |boot| {
                 let counter = open(boot);
                 if boot.has_lost_power {
@@ -265,9 +265,9 @@ fn node_with_the_database_of_another_cluster_stops_or_agrees() {
                 }
                 counter
             });
-            let id = after_some_commands(&world, &cluster).await;
+            let id = propose_some_and_pick_member(&world, &cluster).await;
             cluster.crash(id);
-            after_some_commands(&world, &cluster).await;
+            propose_some_and_pick_member(&world, &cluster).await;
             cluster.restart(id);
             world.sleep(Duration::from_secs(1)).await;
             if cluster.failure(id).is_none() {
@@ -278,9 +278,9 @@ fn node_with_the_database_of_another_cluster_stops_or_agrees() {
 }
 
 #[test]
-fn file_of_a_state_machine_that_is_synced_survives_a_power_cut() {
+fn synced_state_file_survives_power_loss() {
     World::run(1, async |world| {
-        let mut open = counters(Bug::None);
+        let mut open = counter_factory(Bug::None);
         let cluster = SimCluster::start(&world, 1, move |boot| {
             if boot.has_lost_power {
                 assert_eq!(boot.disk.open("state").unwrap().bytes().unwrap(), 4);
@@ -299,10 +299,10 @@ fn file_of_a_state_machine_that_is_synced_survives_a_power_cut() {
 }
 
 #[test]
-fn node_with_an_invalid_setting_reports_its_failure() {
+fn node_with_invalid_config_reports_failure() {
     World::run(1, async |world| {
         let invalid = |config: &mut NodeConfig| config.request_timeout = Duration::ZERO;
-        let cluster = SimCluster::start_with(&world, 1, counters(Bug::None), invalid);
+        let cluster = SimCluster::start_with(&world, 1, counter_factory(Bug::None), invalid);
         let id = cluster.members()[0];
         world.until(|| cluster.failure(id).is_some()).await;
         assert!(cluster.failure(id).unwrap().contains("request_timeout"));
@@ -311,10 +311,10 @@ fn node_with_an_invalid_setting_reports_its_failure() {
 
 /// It learns the id of the cluster from the first heartbeat, long before its log has it.
 #[test]
-fn new_member_that_loses_power_before_it_has_the_log_starts_again() {
+fn new_member_restarts_after_power_loss_with_empty_log() {
     World::run(1, async |world| {
-        let cluster = SimCluster::start(&world, 3, counters(Bug::None));
-        after_some_commands(&world, &cluster).await;
+        let cluster = SimCluster::start(&world, 3, counter_factory(Bug::None));
+        propose_some_and_pick_member(&world, &cluster).await;
         let new = NodeId::new(4).unwrap();
         world.set_idle_interval(Duration::from_millis(1));
         let follows = |line: &str| line.contains(" n4 ") && line.contains("follows");

@@ -15,7 +15,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 const SECOND: Duration = Duration::from_secs(1);
 
 /// Starts a server that sends back what it gets.
-fn echo(machine: &Machine) -> SocketAddr {
+fn spawn_echo_server(machine: &Machine) -> SocketAddr {
     machine.spawn(async {
         let listener = Listener::bind(([0, 0, 0, 0], 7).into()).await.expect("the port is free");
         while let Ok((stream, _)) = listener.accept().await {
@@ -34,10 +34,10 @@ async fn ping(address: SocketAddr, bytes: usize) -> std::io::Result<()> {
 }
 
 #[test]
-fn link_with_a_small_mtu_delays_only_large_packets_until_it_heals() {
+fn small_mtu_delays_only_large_packets_until_healed() {
     World::run(1, async |world| {
         let (server, client) = (world.machine("server"), world.machine("client"));
-        let address = echo(&server);
+        let address = spawn_echo_server(&server);
         world.set_link(&client, &server, Link::with_mtu(1400));
         let mut large = client.spawn(ping(address, 2000));
         client.spawn(ping(address, 100)).await.unwrap().unwrap();
@@ -48,10 +48,10 @@ fn link_with_a_small_mtu_delays_only_large_packets_until_it_heals() {
 }
 
 #[test]
-fn connection_is_refused_after_a_kill_and_unanswered_after_a_power_cut() {
+fn connect_is_refused_after_kill_and_hangs_after_power_loss() {
     World::run(1, async |world| {
         let (server, client) = (world.machine("server"), world.machine("client"));
-        let address = echo(&server);
+        let address = spawn_echo_server(&server);
         client.spawn(ping(address, 1)).await.unwrap().unwrap();
         server.kill();
         let refused = client.spawn(ping(address, 1)).await.unwrap().unwrap_err();
@@ -62,7 +62,7 @@ fn connection_is_refused_after_a_kill_and_unanswered_after_a_power_cut() {
 }
 
 #[test]
-fn monotonic_clock_counts_a_pause_but_not_a_suspension() {
+fn monotonic_clock_counts_pause_but_not_suspension() {
     for (halt, expected) in [(Machine::pause as fn(&Machine), 10), (Machine::suspend, 2)] {
         World::run(1, async |world| {
             let machine = world.machine("a");
@@ -83,7 +83,7 @@ fn monotonic_clock_counts_a_pause_but_not_a_suspension() {
 }
 
 #[test]
-fn thread_that_panics_is_reported() {
+fn thread_panic_is_reported() {
     World::run(1, async |world| {
         let work = async { raft_env::task::spawn_blocking(|| panic!("a bug")).await.is_err() };
         assert_eq!(world.machine("a").spawn(work).await, Some(true));
@@ -112,7 +112,7 @@ impl StateMachine for Count {
 }
 
 /// Three nodes that propose for a while, and lose their power in turn.
-fn cluster_run(seed: u64) -> (String, u64) {
+fn run_cluster(seed: u64) -> (String, u64) {
     World::run(seed, async |world| {
         let ids = || (1..=3).filter_map(NodeId::new);
         let peers: BTreeMap<_, _> = ids().map(|id| (id, format!("{id}:7000"))).collect();
@@ -142,9 +142,9 @@ fn cluster_run(seed: u64) -> (String, u64) {
 }
 
 #[test]
-fn cluster_with_the_same_seed_repeats_its_trace() {
-    let first = cluster_run(7);
+fn same_seed_reproduces_cluster_trace() {
+    let first = run_cluster(7);
     assert!(first.0.matches("applied: Ok").count() > 100, "{}", first.0);
-    assert!(first == cluster_run(7) || !World::IS_DETERMINISTIC);
-    assert!(first != cluster_run(8));
+    assert!(first == run_cluster(7) || !World::IS_DETERMINISTIC);
+    assert!(first != run_cluster(8));
 }

@@ -96,7 +96,7 @@ impl WalConfig {
         }
     }
 
-    pub(crate) fn check(&self) -> Result<(), OpenError> {
+    pub(crate) fn validate(&self) -> Result<(), OpenError> {
         let bad = |reason: String| Err(OpenError::BadConfig { reason });
         if self.cluster.is_empty() || self.cluster.len() > CLUSTER_BYTES_MAX {
             let bytes = self.cluster.len();
@@ -131,10 +131,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nonsense_is_refused_before_anything_is_touched() {
+    fn config_limits_are_validated() {
         let node = NodeId::new(1).unwrap();
         let sound = WalConfig::new("d", "c", node, Membership::new([node]).unwrap());
-        sound.check().unwrap();
+        sound.validate().unwrap();
         let changed = |change: fn(&mut WalConfig)| {
             let mut config = sound.clone();
             change(&mut config);
@@ -151,7 +151,7 @@ mod tests {
             changed(|c| c.write_bytes_max = 1),
             changed(|c| c.write_bytes_max = u64::MAX),
         ] {
-            assert!(matches!(bad.check(), Err(OpenError::BadConfig { .. })), "{bad:?}");
+            assert!(matches!(bad.validate(), Err(OpenError::BadConfig { .. })), "{bad:?}");
         }
         for just_right in [
             changed(|c| c.cluster = "x".repeat(CLUSTER_BYTES_MAX)),
@@ -161,7 +161,7 @@ mod tests {
             changed(|c| c.write_bytes_max = c.batch_bytes),
             changed(|c| c.write_bytes_max = SEGMENT_BYTES_MAX),
         ] {
-            just_right.check().unwrap();
+            just_right.validate().unwrap();
         }
     }
 }

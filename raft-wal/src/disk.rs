@@ -15,24 +15,24 @@ use crate::format::SECTOR_BYTES;
 #[doc(alias("poison", "fsyncgate"))]
 #[must_use]
 pub fn with_sticky_errors(disk: Arc<dyn Disk>) -> Arc<dyn Disk> {
-    Arc::new(Guarded::new(disk))
+    Arc::new(PoisonOnSyncError::new(disk))
 }
 
 /// A disk that never syncs its directory again after one such sync failed. The log and the
 /// snapshots sync it from several threads, and the system reports the failure to only one of them.
-pub(crate) struct Guarded {
+pub(crate) struct PoisonOnSyncError {
     disk: Arc<dyn Disk>,
     failed: Mutex<bool>,
 }
 
-impl Guarded {
+impl PoisonOnSyncError {
     pub(crate) fn new(disk: Arc<dyn Disk>) -> Self {
         Self { disk, failed: Mutex::new(false) }
     }
 }
 
 #[warn(clippy::missing_trait_methods, reason = "a default would hide the disk's own method")]
-impl Disk for Guarded {
+impl Disk for PoisonOnSyncError {
     fn list(&self) -> io::Result<Vec<String>> {
         self.disk.list()
     }
@@ -85,30 +85,30 @@ pub(crate) struct NamedFile {
 
 impl NamedFile {
     pub(crate) fn create(disk: &dyn Disk, name: String) -> Result<Self, DiskError> {
-        let file = disk.create(&name).map_err(DiskError::of("create", &name))?;
+        let file = disk.create(&name).map_err(DiskError::context("create", &name))?;
         Ok(Self { name, file })
     }
 
     /// An existing file, for reading.
     pub(crate) fn open(disk: &dyn Disk, name: &str) -> Result<Self, DiskError> {
-        let file = disk.open(name).map_err(DiskError::of("open", name))?;
+        let file = disk.open(name).map_err(DiskError::context("open", name))?;
         Ok(Self { name: name.to_owned(), file })
     }
 
     /// An existing file, for reading and writing.
     pub(crate) fn open_to_write(disk: &dyn Disk, name: &str) -> Result<Self, DiskError> {
-        let file = disk.open_to_write(name).map_err(DiskError::of("open", name))?;
+        let file = disk.open_to_write(name).map_err(DiskError::context("open", name))?;
         Ok(Self { name: name.to_owned(), file })
     }
 
-    pub(crate) fn bytes(&self) -> Result<u64, DiskError> {
-        self.file.bytes().map_err(DiskError::of("read", &self.name))
+    pub(crate) fn byte_len(&self) -> Result<u64, DiskError> {
+        self.file.bytes().map_err(DiskError::context("read", &self.name))
     }
 
     /// Fills `into` from this offset, up to the end of the file, and returns the number of bytes
     /// read.
     pub(crate) fn read_at(&self, into: &mut [u8], offset: u64) -> Result<usize, DiskError> {
-        read_all(self.file.as_ref(), into, offset).map_err(DiskError::of("read", &self.name))
+        read_all(self.file.as_ref(), into, offset).map_err(DiskError::context("read", &self.name))
     }
 
     /// Reads the beginning of the file `name`, and returns it with the length of the whole file.
@@ -144,31 +144,32 @@ impl NamedFile {
                 _ => Err(io::ErrorKind::UnexpectedEof.into()),
             }
         });
-        result.map_err(DiskError::of("read", name))
+        result.map_err(DiskError::context("read", name))
     }
 
     /// Writes all of `bytes`, in several steps if the system writes only a part.
     pub(crate) fn write(&self, bytes: &[u8], offset: u64) -> Result<(), DiskError> {
-        write_all(self.file.as_ref(), bytes, offset).map_err(DiskError::of("write", &self.name))
+        write_all(self.file.as_ref(), bytes, offset)
+            .map_err(DiskError::context("write", &self.name))
     }
 
     pub(crate) fn sync(&self) -> Result<(), DiskError> {
-        self.file.sync().map_err(DiskError::of("sync", &self.name))
+        self.file.sync().map_err(DiskError::context("sync", &self.name))
     }
 
     pub(crate) fn rename(&mut self, disk: &dyn Disk, to: String) -> Result<(), DiskError> {
-        disk.rename(&self.name, &to).map_err(DiskError::of("rename", &self.name))?;
+        disk.rename(&self.name, &to).map_err(DiskError::context("rename", &self.name))?;
         self.name = to;
         Ok(())
     }
 }
 
 pub(crate) fn sync_directory(disk: &dyn Disk) -> Result<(), DiskError> {
-    disk.sync_directory().map_err(DiskError::of("sync", "the directory"))
+    disk.sync_directory().map_err(DiskError::context("sync", "the directory"))
 }
 
 /// Checks that the next start would find this file.
-pub(crate) fn check_in_place(disk: &dyn Disk, name: &str) -> Result<(), WalError> {
+pub(crate) fn check_file_present(disk: &dyn Disk, name: &str) -> Result<(), WalError> {
     if disk.is_in_place(name) { Ok(()) } else { Err(WalError::Missing { file: name.to_owned() }) }
 }
 
@@ -176,19 +177,19 @@ pub(crate) fn check_in_place(disk: &dyn Disk, name: &str) -> Result<(), WalError
 pub(crate) fn remove(disk: &dyn Disk, name: &str) -> Result<(), DiskError> {
     match disk.remove(name) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        done => done.map_err(DiskError::of("remove", name)),
+        done => done.map_err(DiskError::context("remove", name)),
     }
 }
 
 /// Removes a file that is not needed, to free its space. A failure is only logged.
-pub(crate) fn discard(disk: &dyn Disk, name: &str) {
+pub(crate) fn remove_best_effort(disk: &dyn Disk, name: &str) {
     if let Err(error) = remove(disk, name) {
         tracing::warn!(%error, "a file that is not needed stays until the next start");
     }
 }
 
 pub(crate) fn random(disk: &dyn Disk) -> Result<u64, DiskError> {
-    disk.random().map_err(DiskError::of("draw", "a random number"))
+    disk.random().map_err(DiskError::context("draw", "a random number"))
 }
 
 /// Writes all bytes. After a short write it writes the rest, and it repeats an interrupted write,
@@ -220,7 +221,7 @@ fn read_all(file: &dyn DiskFile, into: &mut [u8], offset: u64) -> io::Result<usi
             Ok(0) => break,
             Ok(read) => done += read,
             Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-            Err(error) if is_unreadable(&error) => {
+            Err(error) if is_media_error(&error) => {
                 // Less than a sector, so it fits.
                 let within = (at % SECTOR_BYTES as u64) as usize;
                 let end = into.len().min(done + SECTOR_BYTES - within);
@@ -228,7 +229,7 @@ fn read_all(file: &dyn DiskFile, into: &mut [u8], offset: u64) -> io::Result<usi
                     Ok(0) => break,
                     Ok(read) => done += read,
                     Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-                    Err(error) if is_unreadable(&error) && unreadable < UNREADABLE_MAX => {
+                    Err(error) if is_media_error(&error) && unreadable < UNREADABLE_MAX => {
                         into[done..end].fill(UNREADABLE);
                         unreadable += 1;
                         done = end;
@@ -243,7 +244,7 @@ fn read_all(file: &dyn DiskFile, into: &mut [u8], offset: u64) -> io::Result<usi
 }
 
 /// Whether this is a media error (`EIO`), as from a bad sector.
-fn is_unreadable(error: &io::Error) -> bool {
+fn is_media_error(error: &io::Error) -> bool {
     error.raw_os_error() == Some(Errno::IO.raw_os_error())
 }
 
@@ -270,7 +271,7 @@ mod tests {
 
     /// The read replaces exactly the sectors that cannot be read, wherever it begins and ends.
     #[test]
-    fn only_what_cannot_be_read_is_made_up() {
+    fn read_fills_only_unreadable_sectors() {
         for unreadable in 0..SECTORS {
             let disk = SimDisk::new(1);
             disk.put(FILE, content());
@@ -290,9 +291,9 @@ mod tests {
     }
 
     /// A file that records the length of each request.
-    struct Counting(Mutex<Vec<usize>>);
+    struct RecordingFile(Mutex<Vec<usize>>);
 
-    impl DiskFile for Counting {
+    impl DiskFile for RecordingFile {
         fn bytes(&self) -> io::Result<u64> {
             Ok(100)
         }
@@ -313,8 +314,8 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_asked_for_that_is_not_missing() {
-        let file = Counting(Mutex::default());
+    fn short_io_retries_only_remaining_bytes() {
+        let file = RecordingFile(Mutex::default());
         assert_eq!(read_all(&file, &mut [0; 100], 0).unwrap(), 100);
         assert_eq!(read_all(&file, &mut [], 0).unwrap(), 0);
         write_all(&file, &[0; 100], 0).unwrap();

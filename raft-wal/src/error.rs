@@ -17,14 +17,18 @@ pub(crate) struct DiskError {
 }
 
 impl DiskError {
-    pub(crate) fn is_full(&self) -> bool {
-        is_full(&self.source)
+    pub(crate) fn is_disk_full(&self) -> bool {
+        is_disk_full(&self.source)
     }
 
     /// Makes a full-disk error fatal, for steps after which the log cannot wait for space and go
     /// on.
-    pub(crate) fn not_only_full(self) -> Self {
-        if self.is_full() { Self { source: io::Error::other(self.source), ..self } } else { self }
+    pub(crate) fn into_fatal(self) -> Self {
+        if self.is_disk_full() {
+            Self { source: io::Error::other(self.source), ..self }
+        } else {
+            self
+        }
     }
 
     /// The kind of the operating system's error.
@@ -33,7 +37,10 @@ impl DiskError {
     }
 
     /// Adds the operation and the file to an error of the operating system.
-    pub(crate) fn of(doing: &'static str, file: &str) -> impl FnOnce(io::Error) -> Self + use<> {
+    pub(crate) fn context(
+        doing: &'static str,
+        file: &str,
+    ) -> impl FnOnce(io::Error) -> Self + use<> {
         let file = file.to_owned();
         move |source| Self { doing, file, source }
     }
@@ -110,7 +117,7 @@ pub enum WalError {
 impl From<DiskError> for WalError {
     fn from(error: DiskError) -> Self {
         let DiskError { doing, file, source } = error;
-        if lacks_descriptors(&source) {
+        if is_out_of_descriptors(&source) {
             return Self::TooManyOpenFiles { doing, file, source };
         }
         Self::Disk { doing, file, source }
@@ -190,7 +197,7 @@ pub enum OpenError {
         found: u32,
     },
     /// The disk failed, or the directory cannot be used (permissions, space, no directory).
-    #[error("cannot {doing} {file}: {source}; {}", what_to_do_about(source))]
+    #[error("cannot {doing} {file}: {source}; {}", advice_for(source))]
     Io {
         /// The operation that failed.
         doing: &'static str,
@@ -229,7 +236,9 @@ impl OpenError {
             | Self::Corrupt { .. }
             | Self::Shared { .. }
             | Self::UnsupportedVersion { .. } => OpenErrorKind::SafetyRefusal,
-            Self::Io { source, .. } if lacks_descriptors(source) => OpenErrorKind::Misconfigured,
+            Self::Io { source, .. } if is_out_of_descriptors(source) => {
+                OpenErrorKind::Misconfigured
+            }
             Self::Io { .. } => OpenErrorKind::DiskFailure,
             Self::BadConfig { .. } => OpenErrorKind::Misconfigured,
         }
@@ -257,15 +266,15 @@ impl OpenError {
         Self::Corrupt { file: file.to_owned(), offset: 0, what, advice: RENAME }
     }
 
-    pub(crate) fn nobody_to_ask(file: &str, offset: u64, what: impl Into<String>) -> Self {
+    pub(crate) fn sole_voter_data_loss(file: &str, offset: u64, what: impl Into<String>) -> Self {
         Self::Corrupt { file: file.to_owned(), offset, what: what.into(), advice: ACCEPT_LOSS }
     }
 }
 
 impl WalError {
     /// The error of an operation that needs new space. If there is none, the log is unchanged.
-    pub(crate) fn of_new_file(error: DiskError) -> Self {
-        if error.is_full() {
+    pub(crate) fn from_allocation(error: DiskError) -> Self {
+        if error.is_disk_full() {
             let DiskError { doing, file, source: _ } = error;
             return Self::NoSpace { doing, file };
         }
@@ -275,7 +284,7 @@ impl WalError {
     /// Replaces a disk error by its cause, if `check` finds that a file of the log is missing. The
     /// system's error cannot show that: it is the same for a temporary file, whose loss does no
     /// harm.
-    pub(crate) fn or_missing(self, check: impl FnOnce() -> Result<(), Self>) -> Self {
+    pub(crate) fn or_missing_file(self, check: impl FnOnce() -> Result<(), Self>) -> Self {
         match self {
             Self::Disk { .. } => check().err().unwrap_or(self),
             other => other,
@@ -291,33 +300,33 @@ impl WalError {
 }
 
 /// Ignores a full disk, for operations that can be done later.
-pub(crate) fn unless_full(outcome: Result<(), WalError>) -> Result<(), WalError> {
+pub(crate) fn ignore_no_space(outcome: Result<(), WalError>) -> Result<(), WalError> {
     match outcome {
         Err(error) if error.is_no_space() => Ok(()),
         outcome => outcome,
     }
 }
 
-fn what_to_do_about(error: &io::Error) -> &'static str {
-    if is_full(error) {
+fn advice_for(error: &io::Error) -> &'static str {
+    if is_disk_full(error) {
         "make room: a start writes the last segment again, and needs room for one more"
-    } else if lacks_descriptors(error) {
+    } else if is_out_of_descriptors(error) {
         RAISE_LIMIT
     } else {
         "check the disk and the permissions"
     }
 }
 
-pub(crate) fn is_full(error: &io::Error) -> bool {
+pub(crate) fn is_disk_full(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
 }
 
 /// `ENFILE` or `EMFILE`, which have these numbers on every Unix, and no [`io::ErrorKind`].
-fn lacks_descriptors(error: &io::Error) -> bool {
+fn is_out_of_descriptors(error: &io::Error) -> bool {
     cfg!(unix) && matches!(error.raw_os_error(), Some(23 | 24))
 }
 
-pub(crate) fn is_missing(error: &io::Error) -> bool {
+pub(crate) fn is_not_found(error: &io::Error) -> bool {
     use io::ErrorKind::{NotADirectory, NotFound, StaleNetworkFileHandle};
     matches!(error.kind(), NotFound | NotADirectory | StaleNetworkFileHandle)
 }
@@ -366,9 +375,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_full_disk_is_told_from_one_that_failed() {
+    fn full_disk_and_permission_errors_give_different_advice() {
         let told = |kind: io::ErrorKind| {
-            OpenError::from(DiskError::of("write", "spare-0.tmp")(kind.into())).to_string()
+            OpenError::from(DiskError::context("write", "spare-0.tmp")(kind.into())).to_string()
         };
         let full = told(io::ErrorKind::StorageFull);
         assert!(full.contains("make room") && !full.contains("permissions"), "{full}");
@@ -378,10 +387,10 @@ mod tests {
 
     #[cfg(unix)]
     #[test]
-    fn error_for_lack_of_descriptors_is_no_disk_failure() {
+    fn descriptor_exhaustion_is_not_disk_failure() {
         for code in [23, 24] {
             let source = || io::Error::from_raw_os_error(code);
-            let error = WalError::from(DiskError::of("create", "f")(source()).not_only_full());
+            let error = WalError::from(DiskError::context("create", "f")(source()).into_fatal());
             assert!(error.to_string().ends_with(RAISE_LIMIT), "{error}");
             let error = OpenError::Io { doing: "open", file: "f".to_owned(), source: source() };
             assert!(!error.is_disk_failure() && error.to_string().ends_with(RAISE_LIMIT));

@@ -13,14 +13,14 @@ use rustix::fs::{FlockOperation, flock};
 use rustix::io::Errno;
 
 use crate::disk::{Disk, DiskFile};
-use crate::error::{DiskError, OpenError, is_missing};
+use crate::error::{DiskError, OpenError, is_not_found};
 
 /// The lock file, which keeps a second process out. It is empty and never removed.
 pub(crate) const LOCK_FILE: &str = "LOCK";
 
 /// How long a start waits for the lock. An inspection holds it for a moment, and so does a process
 /// that was killed.
-const LOCK_PATIENCE: Duration = Duration::from_secs(2);
+const LOCK_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The modes of a new directory and its files: only the owner has access.
 const DIRECTORY_MODE: u32 = 0o700;
@@ -67,8 +67,8 @@ impl FileDisk {
     /// [`OpenError::Locked`] if the directory stays in use for more than a moment,
     /// [`OpenError::Io`] if it cannot be used.
     pub fn open(dir: &Path) -> Result<Self, OpenError> {
-        let failed = |doing| DiskError::of(doing, &dir.display().to_string());
-        create_durably(dir, DIRECTORY_MODE).map_err(failed("create"))?;
+        let failed = |doing| DiskError::context(doing, &dir.display().to_string());
+        create_dir_durably(dir, DIRECTORY_MODE).map_err(failed("create"))?;
         // An earlier run may have created it, and ended before its name was durable.
         sync_parent(dir).map_err(failed("sync the parent of"))?;
         let directory = File::open(dir).map_err(failed("open"))?;
@@ -76,22 +76,22 @@ impl FileDisk {
         options.read(true).write(true).create(true).truncate(false).mode(FILE_MODE);
         let path = dir.join(LOCK_FILE);
         if !path.exists() {
-            write_in_place(&directory);
+            disable_copy_on_write(&directory);
         }
         let lock = options.open(&path);
-        let lock = lock.map_err(DiskError::of("open", &path.display().to_string()))?;
+        let lock = lock.map_err(DiskError::context("open", &path.display().to_string()))?;
         wait_for_lock(&lock, dir)?;
         let mode = FILE_MODE | (lock.metadata().map_err(failed("open"))?.mode() & GROUP_MODE);
         Ok(Self { dir: dir.to_owned(), directory, lock, mode, written: Mutex::default() })
     }
 
-    fn written(&self) -> MutexGuard<'_, BTreeMap<String, Inode>> {
+    fn written_inodes(&self) -> MutexGuard<'_, BTreeMap<String, Inode>> {
         self.written.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn for_writing(&self, name: &str, file: File) -> io::Result<Box<dyn DiskFile>> {
+    fn track_writable(&self, name: &str, file: File) -> io::Result<Box<dyn DiskFile>> {
         let inode = inode(&file.metadata()?);
-        self.written().insert(name.to_owned(), inode);
+        self.written_inodes().insert(name.to_owned(), inode);
         Ok(Box::new(RealFile(file)))
     }
 }
@@ -99,31 +99,31 @@ impl FileDisk {
 /// Disables copy-on-write, with which preallocated space is useless when the disk is full. New
 /// files inherit the flag from their directory. Most file systems do not support it, and refuse.
 #[cfg(target_os = "linux")]
-fn write_in_place(directory: &File) {
+fn disable_copy_on_write(directory: &File) {
     use rustix::fs::{IFlags, ioctl_getflags, ioctl_setflags};
     let flags = ioctl_getflags(directory);
     let _ = flags.and_then(|flags| ioctl_setflags(directory, flags | IFlags::NOCOW));
 }
 
 #[cfg(not(target_os = "linux"))]
-fn write_in_place(_directory: &File) {}
+fn disable_copy_on_write(_directory: &File) {}
 
 fn wait_for_lock(lock: &File, dir: &Path) -> Result<(), OpenError> {
-    let deadline = Instant::now() + LOCK_PATIENCE;
+    let deadline = Instant::now() + LOCK_TIMEOUT;
     let mut is_told = false;
     loop {
-        match take_lock(lock, FlockOperation::NonBlockingLockExclusive, dir) {
+        match try_flock(lock, FlockOperation::NonBlockingLockExclusive, dir) {
             Err(OpenError::Locked { .. }) if Instant::now() < deadline => {}
             outcome => return outcome,
         }
         if !std::mem::replace(&mut is_told, true) {
             tracing::info!(dir = %dir.display(), "the log directory is in use: waiting for it");
         }
-        thread::sleep(LOCK_PATIENCE / 100);
+        thread::sleep(LOCK_TIMEOUT / 100);
     }
 }
 
-pub(crate) fn take_lock(
+pub(crate) fn try_flock(
     lock: &File,
     operation: FlockOperation,
     dir: &Path,
@@ -131,7 +131,7 @@ pub(crate) fn take_lock(
     match flock(lock, operation) {
         Ok(()) => Ok(()),
         Err(Errno::WOULDBLOCK) => Err(OpenError::Locked { dir: dir.to_owned() }),
-        Err(error) => Err(DiskError::of("lock", LOCK_FILE)(error.into()).into()),
+        Err(error) => Err(DiskError::context("lock", LOCK_FILE)(error.into()).into()),
     }
 }
 
@@ -148,12 +148,12 @@ fn open_regular_with(options: &OpenOptions, path: &Path) -> io::Result<File> {
 }
 
 /// Creates a directory with its parents, and makes each new name durable in the directory above it.
-fn create_durably(dir: &Path, mode: u32) -> io::Result<()> {
+fn create_dir_durably(dir: &Path, mode: u32) -> io::Result<()> {
     if dir.is_dir() {
         return Ok(());
     }
     // Other users may keep their directories in the same parent.
-    create_durably(parent_of(dir), 0o777)?;
+    create_dir_durably(parent_of(dir), 0o777)?;
     let created = DirBuilder::new().mode(mode).create(dir);
     // Another process may have created it at the same time; the lock decides who owns it.
     if dir.is_dir() { sync_parent(dir) } else { created }
@@ -217,7 +217,7 @@ impl Disk for FileDisk {
     fn create(&self, name: &str) -> io::Result<Box<dyn DiskFile>> {
         let mut options = OpenOptions::new();
         options.read(true).write(true).create_new(true).mode(self.mode);
-        self.for_writing(name, options.open(self.dir.join(name))?)
+        self.track_writable(name, options.open(self.dir.join(name))?)
     }
 
     fn open(&self, name: &str) -> io::Result<Box<dyn DiskFile>> {
@@ -226,12 +226,12 @@ impl Disk for FileDisk {
 
     fn open_to_write(&self, name: &str) -> io::Result<Box<dyn DiskFile>> {
         let options = OpenOptions::new().read(true).write(true).to_owned();
-        self.for_writing(name, open_regular_with(&options, &self.dir.join(name))?)
+        self.track_writable(name, open_regular_with(&options, &self.dir.join(name))?)
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
         fs::rename(self.dir.join(from), self.dir.join(to))?;
-        let mut written = self.written();
+        let mut written = self.written_inodes();
         match written.remove(from) {
             Some(inode) => written.insert(to.to_owned(), inode),
             None => written.remove(to),
@@ -240,16 +240,18 @@ impl Disk for FileDisk {
     }
 
     fn remove(&self, name: &str) -> io::Result<()> {
-        self.written().remove(name);
+        self.written_inodes().remove(name);
         fs::remove_file(self.dir.join(name))
     }
 
     fn is_in_place(&self, name: &str) -> bool {
         // By its path, as the next start looks for it: the open directory may have moved.
         match fs::metadata(self.dir.join(name)) {
-            Ok(found) => self.written().get(name).is_none_or(|known| *known == inode(&found)),
+            Ok(found) => {
+                self.written_inodes().get(name).is_none_or(|known| *known == inode(&found))
+            }
             // A disk that fails says so at the next write.
-            Err(error) => !is_missing(&error),
+            Err(error) => !is_not_found(&error),
         }
     }
 
@@ -290,7 +292,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_directory_is_created_with_its_parents_and_locked() {
+    fn open_creates_parents_and_locks_directory() {
         let parent = tempfile::tempdir().unwrap();
         let dir = parent.path().join("a/b");
         let disk = FileDisk::open(&dir).unwrap();
@@ -303,7 +305,7 @@ mod tests {
     /// A process that is being started has a copy of every open file for a moment, also of the
     /// lock.
     #[test]
-    fn a_copy_of_the_lock_does_not_keep_it() {
+    fn drop_unlocks_despite_duplicated_descriptor() {
         let dir = tempfile::tempdir().unwrap();
         let disk = FileDisk::open(dir.path()).unwrap();
         let copy = disk.lock.try_clone().unwrap();
@@ -315,7 +317,7 @@ mod tests {
     /// As in `/srv` with mode 0711.
     #[cfg(target_os = "linux")]
     #[test]
-    fn a_directory_whose_parent_may_be_entered_and_not_read_is_taken() {
+    fn open_succeeds_with_unreadable_parent_directory() {
         use std::os::unix::fs::PermissionsExt as _;
 
         use rustix::thread::{CapabilitySet, capabilities, set_capabilities};
@@ -336,7 +338,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_creates_a_directory_at_the_same_time_is_in_nobodys_way() {
+    fn concurrent_directory_creation_succeeds() {
         let parent = tempfile::tempdir().unwrap();
         let start = std::sync::Barrier::new(4);
         for round in 0..50 {
@@ -344,7 +346,7 @@ mod tests {
             std::thread::scope(|scope| {
                 let create = || {
                     start.wait();
-                    create_durably(&dir, DIRECTORY_MODE)
+                    create_dir_durably(&dir, DIRECTORY_MODE)
                 };
                 let created = [(); 4].map(|()| scope.spawn(create));
                 for outcome in created.map(|thread| thread.join().unwrap()) {
@@ -355,7 +357,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_where_the_directory_should_be_is_named() {
+    fn file_at_directory_path_is_named_in_error() {
         let parent = tempfile::tempdir().unwrap();
         let file = parent.path().join("data");
         std::fs::write(&file, "").unwrap();
@@ -368,7 +370,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_file_is_an_error_and_is_not_waited_for() {
+    fn opening_non_regular_file_fails_without_blocking() {
         use rustix::fs::{CWD, FileType, Mode, mknodat};
         let dir = tempfile::tempdir().unwrap();
         let disk = FileDisk::open(dir.path()).unwrap();
@@ -381,7 +383,7 @@ mod tests {
     }
 
     #[test]
-    fn every_directory_has_one_above_it() {
+    fn parent_of_handles_root_and_relative_paths() {
         let above = [("a/b", "a"), ("/a", "/"), ("a", "."), ("/", "/")];
         for (dir, parent) in above {
             assert_eq!(parent_of(Path::new(dir)), Path::new(parent));

@@ -17,7 +17,7 @@ pub const FORMAT_VERSION: u32 = 3;
 const OLDEST_FORMAT_VERSION: u32 = 2;
 
 /// Whether this code can read this version.
-pub(crate) fn is_readable(version: u32) -> bool {
+pub(crate) fn is_supported_version(version: u32) -> bool {
     (OLDEST_FORMAT_VERSION..=FORMAT_VERSION).contains(&version)
 }
 
@@ -33,7 +33,7 @@ pub(crate) const SMALL_BATCH_BYTES: u64 = SECTOR_BYTES as u64;
 
 /// The seed of a checksum. The same bytes have a different checksum at another offset, in another
 /// segment or after other batches, so stale and misplaced bytes are not taken for valid ones.
-pub(crate) fn seed(salt: u64, offset: u64, chain: u32) -> u32 {
+pub(crate) fn checksum_seed(salt: u64, offset: u64, chain: u32) -> u32 {
     let mut place = Aligned([0; 20]);
     place.0[..8].copy_from_slice(&salt.to_le_bytes());
     place.0[8..16].copy_from_slice(&offset.to_le_bytes());
@@ -60,7 +60,7 @@ pub(crate) fn scramble(salt: u64, offset: u64, bytes: &mut [u8]) {
     let (head, rest) = bytes.split_at_mut(first);
     let pieces = std::iter::once(head).chain(rest.chunks_mut(SECTOR_BYTES));
     for (sector, piece) in (offset / SECTOR_BYTES as u64..).zip(pieces) {
-        let mask = mix(salt.wrapping_add(sector.wrapping_mul(0x9E37_79B9_7F4A_7C15)));
+        let mask = splitmix64(salt.wrapping_add(sector.wrapping_mul(0x9E37_79B9_7F4A_7C15)));
         let (words, rest) = piece.as_chunks_mut::<8>();
         for word in words {
             *word = (u64::from_le_bytes(*word) ^ mask).to_le_bytes();
@@ -72,7 +72,7 @@ pub(crate) fn scramble(salt: u64, offset: u64, bytes: &mut [u8]) {
 }
 
 /// The finalizer of SplitMix64: every bit of the result depends on every bit of `x`.
-pub(crate) const fn mix(x: u64) -> u64 {
+pub(crate) const fn splitmix64(x: u64) -> u64 {
     let x = (x ^ (x >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
     let x = (x ^ (x >> 27)).wrapping_mul(0x94D0_49BB_1331_11EB);
     x ^ (x >> 31)
@@ -129,7 +129,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_scrambled_sector_of_zeros_is_not_zeros_and_comes_back() {
+    fn scrambled_zero_sector_is_nonzero_and_round_trips() {
         let mut sector = [0; SECTOR_BYTES];
         scramble(7, 4096, &mut sector);
         assert!(sector.chunks(8).all(|word| word != [0; 8]));
@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn a_few_stray_bytes_in_a_sector_are_not_something_that_was_written() {
+    fn sector_with_few_stray_bytes_counts_as_unwritten() {
         let with = |stray: usize| {
             let mut bytes = [0; 2 * SECTOR_BYTES + 5];
             bytes[SECTOR_BYTES..][..stray].fill(1);
@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_scrambled_as_a_whole_is_unscrambled_in_pieces() {
+    fn scrambled_buffer_unscrambles_in_pieces() {
         let whole: Vec<u8> = (0..3 * SECTOR_BYTES + 5).map(|n| n as u8).collect();
         let mut bytes = whole.clone();
         scramble(7, 4096 + 96, &mut bytes);
@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn sectors_are_scrambled_differently() {
+    fn scramble_mask_differs_per_sector() {
         let mut bytes = [0; 3 * SECTOR_BYTES];
         scramble(7, 4096, &mut bytes);
         let [first, second, third] = [0, 1, 2].map(|n| &bytes[n * SECTOR_BYTES..][..8]);
@@ -168,8 +168,12 @@ mod tests {
     }
 
     #[test]
-    fn the_seed_depends_on_salt_offset_and_past() {
-        let here = seed(1, 2, 3);
-        assert!(here != seed(2, 2, 3) && here != seed(1, 3, 3) && here != seed(1, 2, 4));
+    fn checksum_seed_depends_on_salt_offset_and_chain() {
+        let here = checksum_seed(1, 2, 3);
+        assert!(
+            here != checksum_seed(2, 2, 3)
+                && here != checksum_seed(1, 3, 3)
+                && here != checksum_seed(1, 2, 4)
+        );
     }
 }

@@ -5,7 +5,9 @@ use raft_core::NodeId;
 use crate::config::{CLUSTER_BYTES_MAX, WalConfig};
 use crate::disk::{Disk, NamedFile, random, remove, sync_directory};
 use crate::error::{DiskError, OpenError};
-use crate::format::{BLOCK_BYTES, FORMAT_VERSION, is_readable, put_u32, put_u64, u32_at, u64_at};
+use crate::format::{
+    BLOCK_BYTES, FORMAT_VERSION, is_supported_version, put_u32, put_u64, u32_at, u64_at,
+};
 
 pub(crate) const IDENTITY_FILE: &str = "IDENTITY";
 const TEMPORARY_FILE: &str = "IDENTITY.tmp";
@@ -43,7 +45,7 @@ pub struct Identity {
 
 /// The identity as stored on disk.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Stored {
+pub(crate) struct StoredIdentity {
     pub(crate) identity: Identity,
     /// Whether the log was ever opened completely. From then on it always has a segment; before,
     /// the node promised nothing.
@@ -54,9 +56,9 @@ pub(crate) struct Stored {
     pub(crate) version: u32,
 }
 
-impl Stored {
+impl StoredIdentity {
     /// Draws a new identity for a directory without one.
-    pub(crate) fn draw(disk: &dyn Disk, config: &WalConfig) -> Result<Self, DiskError> {
+    pub(crate) fn generate(disk: &dyn Disk, config: &WalConfig) -> Result<Self, DiskError> {
         let incarnation = u128::from(random(disk)?) << 64 | u128::from(random(disk)?);
         let identity = Identity { cluster: config.cluster.clone(), node: config.node, incarnation };
         Ok(Self { identity, established: false, joined: false, version: FORMAT_VERSION })
@@ -95,7 +97,8 @@ impl Stored {
 
     /// Records that the node of this directory joins a cluster.
     pub(crate) fn mark_joined(disk: &dyn Disk) -> Result<(), DiskError> {
-        let unreadable = |error| DiskError::of("read", IDENTITY_FILE)(std::io::Error::other(error));
+        let unreadable =
+            |error| DiskError::context("read", IDENTITY_FILE)(std::io::Error::other(error));
         let (stored, _) = Self::load(disk).map_err(unreadable)?;
         Self { joined: true, version: FORMAT_VERSION, ..stored }.store(disk)
     }
@@ -140,13 +143,13 @@ impl Stored {
             return Err(CopyError::Damaged);
         }
         let version = u32_at(copy, AT_VERSION);
-        if !is_readable(version) {
+        if !is_supported_version(version) {
             return Err(CopyError::Version(version));
         }
-        Self::interpret(copy).ok_or(CopyError::Damaged)
+        Self::parse_fields(copy).ok_or(CopyError::Damaged)
     }
 
-    fn interpret(copy: &[u8]) -> Option<Self> {
+    fn parse_fields(copy: &[u8]) -> Option<Self> {
         let bytes = usize::from(copy[AT_CLUSTER_BYTES]);
         let cluster = copy[AT_CLUSTER..].get(..bytes).filter(|_| bytes <= CLUSTER_BYTES_MAX)?;
         let mut incarnation = [0; 16];
@@ -212,11 +215,11 @@ mod tests {
     use crate::sim::SimDisk;
 
     #[test]
-    fn an_incarnation_is_made_of_two_random_numbers() {
+    fn directory_id_combines_two_random_numbers() {
         let node = NodeId::new(1).unwrap();
         let config = WalConfig::new("d", "c", node, Membership::new([node]).unwrap());
         let (disk, same) = (SimDisk::new(5), SimDisk::new(5));
-        let drawn = Stored::draw(&disk, &config).unwrap().identity.incarnation;
+        let drawn = StoredIdentity::generate(&disk, &config).unwrap().identity.incarnation;
         let [high, low] = [(); 2].map(|()| same.random().unwrap());
         assert!(high != 0 && low != 0);
         assert_eq!(drawn.to_be_bytes(), [high.to_be_bytes(), low.to_be_bytes()].concat()[..]);

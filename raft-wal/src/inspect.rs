@@ -34,12 +34,12 @@ use crate::config::WalConfig;
 use crate::disk::{Disk, NamedFile};
 use crate::error::{DiskError, OpenError};
 use crate::file_disk::LOCK_FILE;
-use crate::identity::{IDENTITY_FILE, Identity, Stored, is_temporary};
-use crate::recovery::findings::Findings;
+use crate::identity::{IDENTITY_FILE, Identity, StoredIdentity, is_temporary};
+use crate::recovery::findings::DirectoryScan;
 use crate::recovery::plan;
-use crate::recovery::{find_owner, is_put_aside};
-use crate::scan::{Replaced, Scan, SegmentFile, segment_files, take_replaced};
-use crate::snapshots::{JudgedSnapshot, SnapshotFiles, SnapshotStore};
+use crate::recovery::{find_identity, is_quarantined};
+use crate::scan::{Scan, SegmentFile, SupersededSegments, segment_files, take_superseded};
+use crate::snapshots::{CheckedSnapshot, SnapshotFiles, SnapshotStore};
 
 mod inspection;
 mod opened;
@@ -53,8 +53,8 @@ pub use inspection::{
 pub use segment::{LocatedRecord, SegmentContent, SegmentSummary, Segments};
 
 use opened::OpenedFiles;
-use read_only::{Files, ReadOnly};
-use segment::directory_of;
+use read_only::{FileSource, ReadOnlyDisk};
+use segment::read_directory_id;
 
 /// The log of a stopped node, as a start would continue it.
 #[non_exhaustive]
@@ -71,7 +71,7 @@ pub struct Recovered {
 #[doc(alias("fsck", "dry run"))]
 pub struct Inspector {
     dir: PathBuf,
-    disk: ReadOnly,
+    disk: ReadOnlyDisk,
     accept_data_loss: bool,
 }
 
@@ -85,16 +85,16 @@ impl Inspector {
     /// they are read. [`OpenError::Io`] if the directory does not exist or cannot be read.
     pub fn open(dir: impl AsRef<Path>) -> Result<Self, OpenError> {
         let dir = dir.as_ref();
-        Ok(Self::of(Files::Opened(OpenedFiles::open(dir)?), dir.to_owned()))
+        Ok(Self::from_source(FileSource::Opened(OpenedFiles::open(dir)?), dir.to_owned()))
     }
 
     /// Inspects another disk, on which no log may be open; `dir` only serves messages.
     pub fn on(disk: Arc<dyn Disk>, dir: impl Into<PathBuf>) -> Self {
-        Self::of(Files::Disk(disk), dir.into())
+        Self::from_source(FileSource::Disk(disk), dir.into())
     }
 
-    fn of(files: Files, dir: PathBuf) -> Self {
-        Self { dir, disk: ReadOnly::new(files), accept_data_loss: false }
+    fn from_source(files: FileSource, dir: PathBuf) -> Self {
+        Self { dir, disk: ReadOnlyDisk::new(files), accept_data_loss: false }
     }
 
     /// Assumes a start that accepts the loss of data ([`WalConfig::accept_data_loss`]).
@@ -109,13 +109,13 @@ impl Inspector {
     #[doc(alias = "progress")]
     #[must_use]
     pub fn watched_by(mut self, watcher: impl Fn(u64) + Send + Sync + 'static) -> Self {
-        self.disk.watch(Arc::new(watcher));
+        self.disk.set_progress_callback(Arc::new(watcher));
         self
     }
 
-    fn names(&self) -> Result<Vec<String>, OpenError> {
+    fn file_names(&self) -> Result<Vec<String>, OpenError> {
         let dir = self.dir.display().to_string();
-        let mut names = self.disk.list().map_err(DiskError::of("list", &dir))?;
+        let mut names = self.disk.list().map_err(DiskError::context("list", &dir))?;
         names.sort_unstable();
         Ok(names)
     }
@@ -125,14 +125,14 @@ impl Inspector {
     /// # Errors
     /// [`OpenError::Io`] if the directory cannot be listed.
     pub fn bytes(&self) -> Result<u64, OpenError> {
-        let names = self.names()?;
+        let names = self.file_names()?;
         let counts = |name: &&String| name.starts_with("segment-") || name.starts_with("snapshot-");
-        let bytes = names.iter().filter(counts).filter_map(|name| self.length(name));
+        let bytes = names.iter().filter(counts).filter_map(|name| self.file_len(name));
         Ok(bytes.fold(0, u64::saturating_add))
     }
 
-    fn length(&self, name: &str) -> Option<u64> {
-        NamedFile::open(&self.disk, name).and_then(|file| file.bytes()).ok()
+    fn file_len(&self, name: &str) -> Option<u64> {
+        NamedFile::open(&self.disk, name).and_then(|file| file.byte_len()).ok()
     }
 
     /// The contents of the file `IDENTITY`; `None` if there is no log.
@@ -140,8 +140,8 @@ impl Inspector {
     /// # Errors
     /// If the file is damaged or missing, or cannot be read.
     pub fn identity(&self) -> Result<Option<IdentitySummary>, OpenError> {
-        let owner = find_owner(&self.disk, &self.names()?)?;
-        Ok(owner.map(|(stored, intact)| IdentitySummary::of(&stored, intact)))
+        let owner = find_identity(&self.disk, &self.file_names()?)?;
+        Ok(owner.map(|(stored, intact)| IdentitySummary::from_stored(&stored, intact)))
     }
 
     /// The segments, the oldest first. The iterator reads each one on demand, so it needs only as
@@ -150,11 +150,12 @@ impl Inspector {
     /// # Errors
     /// If the directory or the header of a segment cannot be read.
     pub fn segments(&self) -> Result<Segments<'_>, OpenError> {
-        let mut names = self.names()?;
-        let directory = self.directory(&names);
-        names.retain(|name| segment_file(name).is_some());
+        let mut names = self.file_names()?;
+        let directory = self.directory_id(&names);
+        names.retain(|name| parse_segment_name(name).is_some());
         let mut files = segment_files(&names)?;
-        let Replaced { mut copied, given_up } = take_replaced(&self.disk, directory, &mut files)?;
+        let SupersededSegments { mut copied, given_up } =
+            take_superseded(&self.disk, directory, &mut files)?;
         copied.extend(given_up);
         Ok(Segments { disk: &self.disk, directory, files: files.into_iter(), replaced: copied })
     }
@@ -165,23 +166,23 @@ impl Inspector {
     /// # Errors
     /// If a file cannot be read.
     pub fn snapshots(&self) -> Result<Vec<DescribedSnapshot>, OpenError> {
-        let names = self.names()?;
-        let directory = self.directory(&names);
-        let mut files = SnapshotFiles::among(&names);
+        let names = self.file_names()?;
+        let directory = self.directory_id(&names);
+        let mut files = SnapshotFiles::from_names(&names);
         let mut snapshots = Vec::new();
-        while let Some(judged) = files.next_described(&self.disk, directory)? {
-            let JudgedSnapshot { name, content } = judged;
+        while let Some(judged) = files.next_metadata(&self.disk, directory)? {
+            let CheckedSnapshot { name, content } = judged;
             snapshots.push(DescribedSnapshot { name, content });
         }
         Ok(snapshots)
     }
 
     /// The directory id that the files should have: from the identity, otherwise from a segment.
-    fn directory(&self, names: &[String]) -> u128 {
-        let stored = Stored::load(&self.disk).ok();
+    fn directory_id(&self, names: &[String]) -> u128 {
+        let stored = StoredIdentity::load(&self.disk).ok();
         let told = stored.map(|(stored, _)| stored.identity.incarnation).or_else(|| {
-            let files = names.iter().filter_map(segment_file);
-            files.map(|file| file.name).find_map(|name| directory_of(&self.disk, &name))
+            let files = names.iter().filter_map(parse_segment_name);
+            files.map(|file| file.name).find_map(|name| read_directory_id(&self.disk, &name))
         });
         told.unwrap_or_default()
     }
@@ -193,31 +194,31 @@ impl Inspector {
     /// even a file that cannot be read.
     #[doc(alias("dry run", "verify"))]
     pub fn inspect(&self) -> Result<Inspection, OpenError> {
-        let names = self.names()?;
-        let (stored, intact) = match find_owner(&self.disk, &names) {
+        let names = self.file_names()?;
+        let (stored, intact) = match find_identity(&self.disk, &names) {
             Ok(Some(owner)) => owner,
             Ok(None) => {
-                let mut inspection = self.inspect_apart(&names, Start::Begin);
-                inspection.expect_temporary_files_to_go();
+                let mut inspection = self.inspect_each_file(&names, Start::Begin);
+                inspection.mark_temporary_files_removed();
                 return Ok(inspection);
             }
-            Err(error) => return Ok(self.inspect_apart(&names, Start::Refuse(error))),
+            Err(error) => return Ok(self.inspect_each_file(&names, Start::Refuse(error))),
         };
-        let config = self.config(&stored);
-        let findings = Findings::read(&self.disk, &config, &stored, &names);
+        let config = self.recovery_config(&stored);
+        let findings = DirectoryScan::read(&self.disk, &config, &stored, &names);
         let mut inspection = match findings {
-            Ok(Some(findings)) => self.inspect_together(&names, findings, &stored, intact),
+            Ok(Some(findings)) => self.dry_run_recovery(&names, findings, &stored, intact),
             // There is no segment: all are missing, or the log is new.
             Ok(None) => {
-                let start = match plan::create(&config, &stored, &names) {
-                    Ok(plan) => Start::Open(Box::new(Opening::of(&plan, intact))),
+                let start = match plan::plan_new_log(&config, &stored, &names) {
+                    Ok(plan) => Start::Open(Box::new(Opening::from_plan(&plan, intact))),
                     Err(error) => Start::Refuse(error),
                 };
-                self.inspect_apart(&names, start)
+                self.inspect_each_file(&names, start)
             }
-            Err(error) => self.inspect_apart(&names, Start::Refuse(error)),
+            Err(error) => self.inspect_each_file(&names, Start::Refuse(error)),
         };
-        inspection.expect_temporary_files_to_go();
+        inspection.mark_temporary_files_removed();
         Ok(inspection)
     }
 
@@ -227,62 +228,63 @@ impl Inspector {
     /// # Errors
     /// The reason why a start would be refused.
     pub fn recover(self) -> Result<Option<Recovered>, OpenError> {
-        let names = self.names()?;
-        let Some((stored, _)) = find_owner(&self.disk, &names)? else { return Ok(None) };
-        let plan = plan::plan(&self.disk, &self.config(&stored), &stored, &names)?;
+        let names = self.file_names()?;
+        let Some((stored, _)) = find_identity(&self.disk, &names)? else { return Ok(None) };
+        let plan = plan::plan(&self.disk, &self.recovery_config(&stored), &stored, &names)?;
         let identity = stored.identity;
         let snapshots = SnapshotStore::new(Arc::new(self.disk), identity.incarnation, plan.held);
         Ok(Some(Recovered { identity, restored: plan.restored, snapshots }))
     }
 
     /// Inspects the files as a start would, and adds what it would do.
-    fn inspect_together(
+    fn dry_run_recovery(
         &self,
         names: &[String],
-        findings: Findings<'_>,
-        stored: &Stored,
+        findings: DirectoryScan<'_>,
+        stored: &StoredIdentity,
         intact: bool,
     ) -> Inspection {
         let mut kinds = BTreeMap::new();
-        for name in findings.replaced() {
+        for name in findings.superseded_files() {
             kinds.insert(name.clone(), FileKind::Replaced);
         }
         for scan in findings.scans() {
-            kinds.insert(scan.file.name.clone(), FileKind::Segment(SegmentSummary::of(scan)));
+            kinds
+                .insert(scan.file.name.clone(), FileKind::Segment(SegmentSummary::from_scan(scan)));
         }
-        for judged in findings.judged() {
+        for judged in findings.checked_snapshots() {
             kinds.insert(judged.name.clone(), FileKind::Snapshot(judged.content.clone()));
         }
-        kinds.insert(IDENTITY_FILE.to_owned(), FileKind::Identity(copies(intact)));
+        kinds.insert(IDENTITY_FILE.to_owned(), FileKind::Identity(check_both_copies(intact)));
         let mut damages = findings.damages();
         let members = findings.scans().iter().rev().find_map(|scan| scan.header.as_ref());
         let members = members.map(|header| header.base.membership.clone());
         let mut inspection = Inspection {
-            identity: Some(IdentitySummary::of(stored, intact)),
+            identity: Some(IdentitySummary::from_stored(stored, intact)),
             members,
-            files: self.files(names, kinds),
+            files: self.summarize_files(names, kinds),
             damages: Vec::new(),
             start: Start::Begin,
         };
-        inspection.start = match findings.decide() {
+        inspection.start = match findings.into_plan() {
             Ok(plan) => {
-                inspection.expect(&plan);
+                inspection.record_plan(&plan);
                 damages.extend(plan.report.damage.clone().filter(|it| !damages.contains(it)));
-                Start::Open(Box::new(Opening::of(&plan, intact)))
+                Start::Open(Box::new(Opening::from_plan(&plan, intact)))
             }
             Err(error) => Start::Refuse(error),
         };
-        damages.extend(inspection.damages_of_files(&damages));
+        damages.extend(inspection.whole_file_damages(&damages));
         inspection.damages = damages;
         inspection
     }
 
     /// Checks every file alone, because a start fails before it combines them.
-    fn inspect_apart(&self, names: &[String], start: Start) -> Inspection {
-        let directory = self.directory(names);
+    fn inspect_each_file(&self, names: &[String], start: Start) -> Inspection {
+        let directory = self.directory_id(names);
         let mut kinds = BTreeMap::new();
         let (mut damages, mut members) = (Vec::new(), None);
-        let mut segments: Vec<_> = names.iter().filter_map(segment_file).collect();
+        let mut segments: Vec<_> = names.iter().filter_map(parse_segment_name).collect();
         segments.sort_unstable_by_key(|file| file.id);
         for file in segments {
             let name = file.name.clone();
@@ -291,14 +293,14 @@ impl Inspector {
                     damages.extend(scan.fault.clone());
                     let header = scan.header.as_ref();
                     members = header.map(|header| header.base.membership.clone()).or(members);
-                    FileKind::Segment(SegmentSummary::of(&scan))
+                    FileKind::Segment(SegmentSummary::from_scan(&scan))
                 }
                 Err(error) => FileKind::Unreadable(error.to_string()),
             };
             kinds.insert(name, kind);
         }
         for name in names {
-            let mut alone = SnapshotFiles::among(slice::from_ref(name));
+            let mut alone = SnapshotFiles::from_names(slice::from_ref(name));
             let kind = match alone.next(&self.disk, directory) {
                 Ok(None) => continue,
                 Ok(Some(judged)) => FileKind::Snapshot(judged.content),
@@ -308,38 +310,42 @@ impl Inspector {
         }
         let mut identity = None;
         if names.iter().any(|name| name == IDENTITY_FILE) {
-            let state = match Stored::load(&self.disk) {
+            let state = match StoredIdentity::load(&self.disk) {
                 Ok((stored, intact)) => {
-                    identity = Some(IdentitySummary::of(&stored, intact));
-                    copies(intact)
+                    identity = Some(IdentitySummary::from_stored(&stored, intact));
+                    check_both_copies(intact)
                 }
                 Err(OpenError::Corrupt { what, .. }) => Err(what),
                 Err(error) => Err(error.to_string()),
             };
             kinds.insert(IDENTITY_FILE.to_owned(), FileKind::Identity(state));
         }
-        let files = self.files(names, kinds);
+        let files = self.summarize_files(names, kinds);
         let mut inspection = Inspection { identity, members, files, damages: Vec::new(), start };
-        damages.extend(inspection.damages_of_files(&damages));
+        damages.extend(inspection.whole_file_damages(&damages));
         inspection.damages = damages;
         inspection
     }
 
     /// The configuration of a start, as far as the directory shows it.
-    fn config(&self, stored: &Stored) -> WalConfig {
+    fn recovery_config(&self, stored: &StoredIdentity) -> WalConfig {
         let Identity { cluster, node, incarnation: _ } = &stored.identity;
         WalConfig {
             accept_data_loss: self.accept_data_loss,
-            ..WalConfig::new(&self.dir, cluster, *node, unknown_members())
+            ..WalConfig::new(&self.dir, cluster, *node, placeholder_membership())
         }
     }
 
-    fn files(&self, names: &[String], mut kinds: BTreeMap<String, FileKind>) -> Vec<FileSummary> {
+    fn summarize_files(
+        &self,
+        names: &[String],
+        mut kinds: BTreeMap<String, FileKind>,
+    ) -> Vec<FileSummary> {
         let file = |name: &String| {
             let kind = kinds.remove(name).unwrap_or_else(|| kind_by_name(name));
             // Do not open files of other programs: they may be anything.
             let foreign = matches!(kind, FileKind::Foreign);
-            let bytes = if foreign { None } else { self.length(name) };
+            let bytes = if foreign { None } else { self.file_len(name) };
             FileSummary { name: name.clone(), bytes, kind, fate: Fate::Stays }
         };
         names.iter().map(file).collect()
@@ -348,12 +354,12 @@ impl Inspector {
 
 /// A placeholder that no cluster has, for the configured membership, which is unknown here.
 /// Recovery uses it only if no segment with a membership remains.
-fn unknown_members() -> Membership {
+fn placeholder_membership() -> Membership {
     let nobody = Membership::new(NodeId::new(u64::MAX));
     nobody.unwrap_or_else(|_| unreachable!("one member makes a membership"))
 }
 
-fn segment_file(name: &String) -> Option<SegmentFile> {
+fn parse_segment_name(name: &String) -> Option<SegmentFile> {
     segment_files(slice::from_ref(name)).ok()?.pop()
 }
 
@@ -361,7 +367,7 @@ fn kind_by_name(name: &str) -> FileKind {
     match name {
         LOCK_FILE => FileKind::Lock,
         _ if is_temporary(name) => FileKind::Temporary,
-        _ if is_put_aside(name) => FileKind::PutAside,
+        _ if is_quarantined(name) => FileKind::PutAside,
         _ if segment_files(&[name.to_owned()]).is_err() => {
             FileKind::Unreadable("no segment has such a name".to_owned())
         }
@@ -369,7 +375,7 @@ fn kind_by_name(name: &str) -> FileKind {
     }
 }
 
-fn copies(intact: bool) -> Result<(), String> {
+fn check_both_copies(intact: bool) -> Result<(), String> {
     if intact { Ok(()) } else { Err("one of its two copies is damaged".to_owned()) }
 }
 
@@ -378,7 +384,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn files_are_told_by_their_names() {
+    fn file_kind_is_derived_from_name() {
         assert!(matches!(kind_by_name(LOCK_FILE), FileKind::Lock));
         assert!(matches!(kind_by_name("notes.txt"), FileKind::Foreign));
         assert!(matches!(kind_by_name("spare-3.tmp"), FileKind::Temporary));

@@ -91,12 +91,12 @@ compile_error!(
     "raft-wal needs positioned reads and writes, flock and directory syncs: a Unix system"
 );
 
+mod background;
 mod config;
 mod disk;
 mod error;
 mod file_disk;
 mod format;
-mod helpers;
 mod identity;
 pub mod inspect;
 mod log;

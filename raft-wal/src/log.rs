@@ -8,25 +8,25 @@ use std::sync::Arc;
 use raft_core::{Entry, GroupId, HardState, LogIndex, Payload, Write};
 
 use crate::config::WalConfig;
-use crate::disk::{Disk, check_in_place, random, sync_directory};
-use crate::error::{DiskError, WalError, unless_full};
+use crate::disk::{Disk, check_file_present, random, sync_directory};
+use crate::error::{DiskError, WalError, ignore_no_space};
 use crate::format::SMALL_BATCH_BYTES;
 use crate::format::batch::{Encoder, batch_bytes};
-use crate::format::header::{Link, SegmentHeader};
+use crate::format::header::{SegmentHeader, SegmentLink};
 use crate::format::record::{Record, base_bytes, entry_bytes, record_bytes};
 use crate::identity::IDENTITY_FILE;
 use crate::snapshots::SnapshotStore;
 use crate::spare::{Spare, SpareJob};
 use crate::state::LogState;
 
-pub(crate) mod continued;
-mod drop;
+mod compaction;
+pub(crate) mod recovered;
 mod repair;
 mod segment;
 
-use continued::{Continued, Sealed};
+use recovered::{RecoveredLog, SealedSegment};
 pub use repair::Repair;
-use segment::{Segment, begin_named, reserve_bytes, segment_file_bytes, write_again};
+use segment::{Segment, activate_segment, reserve_bytes, rewrite_tail, segment_file_bytes};
 
 /// The synchronous write-ahead log on a [`Disk`], used by one thread. [`Wal`](crate::Wal) runs it
 /// on a thread of its own; a simulation calls it directly.
@@ -43,7 +43,7 @@ pub struct Log {
     state: LogState,
     snapshots: SnapshotStore,
     /// The segments before the current one, the oldest first.
-    sealed: VecDeque<Sealed>,
+    sealed: VecDeque<SealedSegment>,
     header: SegmentHeader,
     /// Whether the log could begin with the state in the header of the current segment.
     is_beginning: bool,
@@ -73,15 +73,15 @@ impl Log {
     /// Continues a recovered log in a new segment: writes the entries after the last seal again and
     /// syncs them. Recovery could read them, but a sync of them may have failed in the last run,
     /// and then they are only in the memory of the system.
-    pub(crate) fn start(
+    pub(crate) fn resume(
         disk: Arc<dyn Disk>,
         config: &WalConfig,
-        log: Continued,
+        log: RecoveredLog,
         snapshots: SnapshotStore,
     ) -> Result<Self, DiskError> {
-        let Continued { state, tail, tail_is_beginning, sealed } = log;
+        let RecoveredLog { state, tail, tail_is_beginning, sealed } = log;
         let mut buffer = Vec::new();
-        let (segment, header) = write_again(&disk, config.segment_bytes, tail, 0, &mut buffer)?;
+        let (segment, header) = rewrite_tail(&disk, config.segment_bytes, tail, 0, &mut buffer)?;
         Ok(Self {
             disk,
             segment_bytes: config.segment_bytes,
@@ -118,7 +118,7 @@ impl Log {
     ///
     /// [`sync`]: Log::sync
     pub fn append(&mut self, writes: &[Write]) -> Result<(), WalError> {
-        self.unless_poisoned(|log| log.try_append(writes))
+        self.with_poison_guard(|log| log.try_append(writes))
     }
 
     /// Makes everything appended so far durable. Does nothing if it already is.
@@ -128,13 +128,13 @@ impl Log {
     /// keeps what was appended, and the next sync may succeed. After any other error the log is
     /// poisoned, and never syncs the file again.
     pub fn sync(&mut self) -> Result<(), WalError> {
-        self.unless_poisoned(|log| {
+        self.with_poison_guard(|log| {
             log.sync_segment()?;
             let needed_from = log.needed_from;
             let count = log.sealed.iter().take_while(|it| it.header.id < needed_from).count();
             // Ignore a full disk: the batch is durable, and the next sync deletes the remaining
             // segments.
-            unless_full(log.drop_segments(count))
+            ignore_no_space(log.remove_oldest_segments(count))
         })
     }
 
@@ -146,15 +146,17 @@ impl Log {
     /// If the disk fails, or failed earlier.
     #[doc(alias = "sync marker")]
     pub fn mark(&mut self) -> Result<(), WalError> {
-        self.unless_poisoned(|log| {
+        self.with_poison_guard(|log| {
             log.sync_segment()?;
-            if log.segment.marked || !log.has_room(SMALL_BATCH_BYTES, Urgency::Urgent) {
+            if log.segment.marked || !log.has_space(SMALL_BATCH_BYTES, ReserveUse::Urgent) {
                 return Ok(());
             }
-            let encoder = Encoder::new(&mut log.buffer, log.segment.frame());
-            let chain = encoder.finish(log.state.outcome());
+            let encoder = Encoder::new(&mut log.buffer, log.segment.next_frame());
+            let chain = encoder.finish(log.state.end_state());
             // On a full disk the log does without a sync marker.
-            unless_full(log.segment.put(&log.buffer, chain).map_err(WalError::of_new_file))?;
+            ignore_no_space(
+                log.segment.write_batch(&log.buffer, chain).map_err(WalError::from_allocation),
+            )?;
             log.segment.marked = log.segment.end > log.segment.durable;
             log.sync_segment()
         })
@@ -193,7 +195,7 @@ impl Log {
             && (self.spare_missed || self.segment.end >= self.segment.bytes / 2);
         wanted.then(|| {
             self.spare_ordered = true;
-            self.spare_job(self.segment_bytes)
+            self.preallocation_job(self.segment_bytes)
         })
     }
 
@@ -205,7 +207,7 @@ impl Log {
     }
 
     /// Whether the last attempt to preallocate the next segment failed.
-    pub(crate) fn lacks_spare(&self) -> bool {
+    pub(crate) fn preallocation_failed(&self) -> bool {
         self.spare_missed
     }
 
@@ -217,23 +219,23 @@ impl Log {
     }
 
     /// Checks that the next start would find the current segment.
-    pub(crate) fn check_segment(&self) -> Result<(), WalError> {
-        check_in_place(self.disk(), &self.segment.file.name)
+    pub(crate) fn check_segment_present(&self) -> Result<(), WalError> {
+        check_file_present(self.disk(), &self.segment.file.name)
     }
 
     /// Checks that the next start would find every file of the log.
-    pub(crate) fn check_files(&self) -> Result<(), WalError> {
-        self.check_segment()?;
-        check_in_place(self.disk(), IDENTITY_FILE)?;
+    pub(crate) fn check_files_present(&self) -> Result<(), WalError> {
+        self.check_segment_present()?;
+        check_file_present(self.disk(), IDENTITY_FILE)?;
         if let Some(place) = self.sealed.iter().rposition(|it| !self.disk.is_in_place(&it.name)) {
             // A start needs no segment that the newest snapshot replaces. The scrub handles those.
             let replaced =
                 self.snapshots.held().last().map_or(LogIndex(0), |it| it.base.position.index);
-            if place >= self.count_not_needed(replaced) {
+            if place >= self.count_obsolete(replaced) {
                 return Err(WalError::Missing { file: self.sealed[place].name.clone() });
             }
         }
-        self.snapshots.check_files()
+        self.snapshots.check_files_present()
     }
 
     pub(crate) fn segment_id(&self) -> u64 {
@@ -245,7 +247,7 @@ impl Log {
     }
 
     /// The bytes of the records of a write in a batch.
-    pub(crate) fn write_bytes(write: &Write) -> u64 {
+    pub(crate) fn record_bytes_of(write: &Write) -> u64 {
         let hard_state = if write.hard_state().is_some() { record_bytes(8) } else { 0 };
         let truncation = if write.truncate_from().is_some() { record_bytes(0) } else { 0 };
         let snapshot = write.snapshot().map_or(0, |snapshot| base_bytes(&snapshot.base));
@@ -253,7 +255,7 @@ impl Log {
     }
 
     /// Bytes of a batch of these entries, with a vote and a truncation.
-    pub(crate) fn bytes_of(entries: &[Entry]) -> u64 {
+    pub(crate) fn batch_bytes_of(entries: &[Entry]) -> u64 {
         let records = record_bytes(8) + record_bytes(0);
         batch_bytes(records + entries.iter().map(entry_bytes).sum::<u64>())
     }
@@ -268,17 +270,17 @@ impl Log {
 
     /// The number of bytes of batches that certainly find room, even if the disk is full by now: in
     /// the current segment, or all the remaining ones in the spare.
-    pub(crate) fn room_bytes(&self) -> u64 {
+    pub(crate) fn free_bytes(&self) -> u64 {
         let kept = reserve_bytes(self.segment_bytes) + SMALL_BATCH_BYTES;
         // The log may write a mark first.
         let mark = if self.segment.marked { 0 } else { SMALL_BATCH_BYTES };
         let here = self.segment.bytes.saturating_sub(self.segment.end + kept + mark);
-        let header = self.header.bytes();
+        let header = self.header.encoded_len();
         let next = self.spare.as_ref().map_or(0, |it| it.bytes.saturating_sub(header + kept));
         here.max(next)
     }
 
-    fn unless_poisoned<T>(
+    fn with_poison_guard<T>(
         &mut self,
         act: impl FnOnce(&mut Self) -> Result<T, WalError>,
     ) -> Result<T, WalError> {
@@ -291,7 +293,7 @@ impl Log {
     }
 
     fn try_append(&mut self, writes: &[Write]) -> Result<(), WalError> {
-        let records: u64 = writes.iter().map(Self::write_bytes).sum();
+        let records: u64 = writes.iter().map(Self::record_bytes_of).sum();
         if records == 0 {
             return Ok(());
         }
@@ -309,63 +311,63 @@ impl Log {
             // does not know is useless. The snapshot gets a new segment, because nothing before it
             // will be needed.
             if let Some(state) = writes[0].hard_state() {
-                self.put_vote(writes[0].group(), state)?;
+                self.persist_vote(writes[0].group(), state)?;
             }
-            self.roll(batch_bytes(records))?;
+            self.roll_segment(batch_bytes(records))?;
             self.snapshots.publish(snapshot)?;
             self.needed_from = self.segment.id;
             // The first record of this segment replaces the state in its header.
             self.is_beginning = false;
         }
         let is_bulk = writes.iter().any(Self::is_bulk);
-        let urgency = if is_bulk { Urgency::Bulk } else { Urgency::Urgent };
-        self.put_batch(records, urgency, |log| {
+        let urgency = if is_bulk { ReserveUse::Bulk } else { ReserveUse::Urgent };
+        self.append_batch(records, urgency, |log| {
             for write in writes {
                 if let Some(from) = write.truncate_from() {
-                    log.cut_off(from);
+                    log.on_truncate(from);
                 }
                 log.state.apply_write(write).map_err(|reason| WalError::Refused { reason })?;
             }
-            let mut encoder = Encoder::new(&mut log.buffer, log.segment.frame());
+            let mut encoder = Encoder::new(&mut log.buffer, log.segment.next_frame());
             for write in writes {
-                encode(&mut encoder, write);
+                encode_write(&mut encoder, write);
             }
-            Ok(encoder.finish(log.state.outcome()))
+            Ok(encoder.finish(log.state.end_state()))
         })
     }
 
     /// Makes a vote durable on its own, and only once, however often its write is retried.
-    fn put_vote(&mut self, group: GroupId, hard_state: HardState) -> Result<(), WalError> {
+    fn persist_vote(&mut self, group: GroupId, hard_state: HardState) -> Result<(), WalError> {
         if hard_state != self.state.hard_state() {
             let record = Record::HardState(hard_state);
-            self.put_batch(record.bytes(), Urgency::Urgent, |log| {
+            self.append_batch(record.encoded_len(), ReserveUse::Urgent, |log| {
                 let applied = log.state.apply_record(group, &record);
                 applied.map_err(|reason| WalError::Refused { reason })?;
-                let mut encoder = Encoder::new(&mut log.buffer, log.segment.frame());
+                let mut encoder = Encoder::new(&mut log.buffer, log.segment.next_frame());
                 encoder.record(group, &record);
-                Ok(encoder.finish(log.state.outcome()))
+                Ok(encoder.finish(log.state.end_state()))
             })?;
         }
         self.sync_segment()
     }
 
     /// Appends a batch with this many bytes of records. `encode` puts them into the buffer.
-    fn put_batch(
+    fn append_batch(
         &mut self,
         records: u64,
-        urgency: Urgency,
+        urgency: ReserveUse,
         encode: impl FnOnce(&mut Self) -> Result<u32, WalError>,
     ) -> Result<(), WalError> {
         let bytes = batch_bytes(records);
         if self.next.is_some() {
             self.sync_segment()?; // A sealed segment takes no more batches.
         }
-        if !self.has_room(bytes, urgency) {
-            self.roll(bytes)?;
+        if !self.has_space(bytes, urgency) {
+            self.roll_segment(bytes)?;
         }
         let chain = encode(self)?;
         debug_assert_eq!(self.buffer.len() as u64, bytes, "the size was computed beforehand");
-        self.segment.put_or_keep(&self.buffer, chain)?;
+        self.segment.write_or_buffer(&self.buffer, chain)?;
         self.segment.marked = false;
         // Free the memory that one huge write took.
         self.buffer.clear();
@@ -382,17 +384,17 @@ impl Log {
             let name = std::mem::replace(&mut self.segment, segment).file.name;
             let header = std::mem::replace(&mut self.header, header);
             let is_beginning = std::mem::replace(&mut self.is_beginning, true);
-            self.sealed.push_back(Sealed { name, header, is_beginning });
+            self.sealed.push_back(SealedSegment { name, header, is_beginning });
         }
         Ok(())
     }
 
     /// Whether there is room for a batch of this many bytes, and for the seal after it. Bulk writes
     /// leave a reserve for votes, which must find room even when the disk is full.
-    fn has_room(&self, bytes: u64, urgency: Urgency) -> bool {
+    fn has_space(&self, bytes: u64, urgency: ReserveUse) -> bool {
         let reserve = match urgency {
-            Urgency::Bulk => reserve_bytes(self.segment_bytes),
-            Urgency::Urgent => 0,
+            ReserveUse::Bulk => reserve_bytes(self.segment_bytes),
+            ReserveUse::Urgent => 0,
         };
         self.segment.end + bytes + reserve + SMALL_BATCH_BYTES <= self.segment.bytes
     }
@@ -403,51 +405,51 @@ impl Log {
     /// under its name, then the seal, and only then does the next segment get data. So a segment
     /// with data has a sealed predecessor, a sealed segment has a successor, and recovery notices a
     /// missing segment.
-    fn roll(&mut self, bytes: u64) -> Result<(), WalError> {
+    fn roll_segment(&mut self, bytes: u64) -> Result<(), WalError> {
         self.sync_segment()?;
         let Segment { id: previous, end, chain, .. } = self.segment;
         let mut header = SegmentHeader {
             salt: random(self.disk.as_ref())?,
             id: previous + 1,
             first_id: previous + 1,
-            previous: Some(Link { id: previous, end, chain }),
+            previous: Some(SegmentLink { id: previous, end, chain }),
             hard_state: self.state.hard_state(),
-            base: self.state.end(),
+            base: self.state.end_base(),
             ..self.header.clone()
         };
-        let needed = header.bytes() + bytes + reserve_bytes(self.segment_bytes);
-        let spare = self.take_spare(segment_file_bytes(self.segment_bytes, needed));
-        let spare = spare.map_err(WalError::of_new_file)?;
+        let needed = header.encoded_len() + bytes + reserve_bytes(self.segment_bytes);
+        let spare = self.take_preallocated(segment_file_bytes(self.segment_bytes, needed));
+        let spare = spare.map_err(WalError::from_allocation)?;
         header.file_bytes = spare.bytes;
-        let next = begin_named(self.disk.as_ref(), spare, &header)?;
+        let next = activate_segment(self.disk.as_ref(), spare, &header)?;
         // Nothing has changed until here: on a full disk the log stays as it is.
         sync_directory(self.disk.as_ref())?;
 
-        let mut encoder = Encoder::new(&mut self.buffer, self.segment.frame());
+        let mut encoder = Encoder::new(&mut self.buffer, self.segment.next_frame());
         encoder.seal(self.state.group(), header.id);
-        let chain = encoder.finish(self.state.outcome());
-        self.segment.put_or_keep(&self.buffer, chain)?;
+        let chain = encoder.finish(self.state.end_state());
+        self.segment.write_or_buffer(&self.buffer, chain)?;
         self.next = Some((next, header));
         self.sync_segment()
     }
 
-    fn take_spare(&mut self, bytes: u64) -> Result<Spare, DiskError> {
+    fn take_preallocated(&mut self, bytes: u64) -> Result<Spare, DiskError> {
         match self.spare.take_if(|spare| spare.bytes >= bytes) {
             Some(spare) => Ok(spare),
             None => {
-                let spare = self.spare_job(bytes).prepare();
+                let spare = self.preallocation_job(bytes).preallocate();
                 self.spare_missed |= spare.is_err();
                 spare
             }
         }
     }
 
-    fn spare_job(&mut self, bytes: u64) -> SpareJob {
-        let number = self.spare_number();
+    fn preallocation_job(&mut self, bytes: u64) -> SpareJob {
+        let number = self.next_temp_number();
         SpareJob { disk: Arc::clone(&self.disk), number, bytes }
     }
 
-    fn spare_number(&mut self) -> u64 {
+    fn next_temp_number(&mut self) -> u64 {
         self.spares += 1;
         self.spares
     }
@@ -455,7 +457,7 @@ impl Log {
 
 /// Whether a batch may use the reserve for votes.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Urgency {
+enum ReserveUse {
     /// Commands and snapshots wait until there is room.
     Bulk,
     /// Votes, sync markers and entries without commands: an election must not fail for lack of a
@@ -468,7 +470,7 @@ const BUFFER_BYTES_KEPT: usize = 4 << 20;
 
 /// Encodes a write as records. The vote comes first, so that no entry is recovered without its
 /// term.
-fn encode(encoder: &mut Encoder<'_>, write: &Write) {
+fn encode_write(encoder: &mut Encoder<'_>, write: &Write) {
     let group = write.group();
     if let Some(state) = write.hard_state() {
         encoder.hard_state(group, state);

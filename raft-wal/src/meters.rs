@@ -18,7 +18,7 @@ impl Meters {
     /// Registers the metrics with the recorder that is installed now, and counts the `damages` that
     /// recovery has repaired.
     pub(crate) fn new(damages: u64) -> Self {
-        describe();
+        describe_metrics();
         let meters = Self {
             sync_seconds: metrics::histogram!("wal_sync_seconds"),
             batch_entries: metrics::histogram!("wal_batch_entries"),
@@ -28,38 +28,38 @@ impl Meters {
             repairs: metrics::counter!("wal_repairs_total"),
         };
         // Report all metrics from the start.
-        meters.space(false);
-        meters.scrubbed(0, false);
+        meters.set_space_low(false);
+        meters.record_scrub(0, false);
         meters.damages.increment(damages);
         meters.repairs.increment(damages);
         meters
     }
 
     /// Records a batch that was written and synced.
-    pub(crate) fn synced(&self, took: Duration, entries: u64) {
+    pub(crate) fn record_sync(&self, took: Duration, entries: u64) {
         self.sync_seconds.record(took);
         // Below 2^32, so nothing is lost.
         self.batch_entries.record(entries as f64);
     }
 
     /// Records whether the disk is full.
-    pub(crate) fn space(&self, is_low: bool) {
+    pub(crate) fn set_space_low(&self, is_low: bool) {
         self.space_low.set(f64::from(u8::from(is_low)));
     }
 
     /// Records the bytes that a scrub read.
-    pub(crate) fn scrubbed(&self, bytes: u64, is_damaged: bool) {
+    pub(crate) fn record_scrub(&self, bytes: u64, is_damaged: bool) {
         self.scrubbed_bytes.increment(bytes);
         self.damages.increment(u64::from(is_damaged));
     }
 
     /// Records that a damaged segment was written again.
-    pub(crate) fn repaired(&self) {
+    pub(crate) fn record_repair(&self) {
         self.repairs.increment(1);
     }
 }
 
-fn describe() {
+fn describe_metrics() {
     use metrics::{Unit, describe_counter, describe_gauge, describe_histogram};
     describe_histogram!("wal_sync_seconds", Unit::Seconds, "Time to write and sync a batch");
     describe_histogram!("wal_batch_entries", "Entries that shared one sync");

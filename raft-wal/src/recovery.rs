@@ -7,10 +7,10 @@ use std::sync::Arc;
 use raft_core::{HardState, LogPosition, Restored, Snapshot};
 
 use crate::config::WalConfig;
-use crate::disk::{Disk, Guarded, remove, sync_directory};
+use crate::disk::{Disk, PoisonOnSyncError, remove, sync_directory};
 use crate::error::{DiskError, OpenError};
 use crate::format::FORMAT_VERSION;
-use crate::identity::{IDENTITY_FILE, Identity, Stored, remove_temporary_files};
+use crate::identity::{IDENTITY_FILE, Identity, StoredIdentity, remove_temporary_files};
 use crate::log::Log;
 pub use crate::report::{Damage, RecoveryReport};
 use crate::scan::{BROKEN_SUFFIX, segment_files};
@@ -18,9 +18,9 @@ use crate::shared_disk::JOURNAL_FILE;
 use crate::snapshots::{SnapshotFiles, SnapshotStore};
 
 pub(crate) mod findings;
+mod parallel_scan;
 pub(crate) mod plan;
 pub(crate) mod replay;
-mod together;
 
 use plan::Plan;
 
@@ -45,20 +45,21 @@ impl Log {
     /// [`WalConfig::accept_data_loss`] is set.
     #[doc(alias = "recover")]
     pub fn open(disk: Arc<dyn Disk>, config: &WalConfig) -> Result<OpenedLog, OpenError> {
-        config.check()?;
+        config.validate()?;
         open(disk, config)
     }
 }
 
 fn open(disk: Arc<dyn Disk>, config: &WalConfig) -> Result<OpenedLog, OpenError> {
-    let disk: Arc<dyn Disk> = Arc::new(Guarded::new(disk));
-    let names = disk.list().map_err(DiskError::of("list", &config.dir.display().to_string()))?;
-    let (mut stored, intact) = identify(disk.as_ref(), config, &names)?;
+    let disk: Arc<dyn Disk> = Arc::new(PoisonOnSyncError::new(disk));
+    let names =
+        disk.list().map_err(DiskError::context("list", &config.dir.display().to_string()))?;
+    let (mut stored, intact) = load_or_generate_identity(disk.as_ref(), config, &names)?;
     let directory = stored.identity.incarnation;
     let mut plan = plan::plan(disk.as_ref(), config, &stored, &names)?;
     if is_blank(&plan) && plan.restored.base.membership != config.membership {
-        stored = reset(disk.as_ref(), stored, &names)?;
-        plan = plan::create(config, &stored, &[])?;
+        stored = reset_blank_log(disk.as_ref(), stored, &names)?;
+        plan = plan::plan_new_log(config, &stored, &[])?;
     }
     if plan.report.created {
         (stored.joined, stored.version) =
@@ -82,23 +83,23 @@ fn open(disk: Arc<dyn Disk>, config: &WalConfig) -> Result<OpenedLog, OpenError>
     }
     let snapshots = SnapshotStore::new(Arc::clone(&disk), directory, held);
     if let Some(snapshot) = unsure
-        && !make_certain(&snapshots, &snapshot, may_stay.is_some())?
+        && !rewrite_snapshot(&snapshots, &snapshot, may_stay.is_some())?
     {
         let stays = may_stay.unwrap_or_default();
         obsolete.retain(|name| !stays.contains(name));
         broken.retain(|name| !stays.contains(name));
     }
-    let log = Log::start(disk, config, log, snapshots)?;
-    let earlier = names.iter().filter(|name| is_put_aside(name) && !puts_aside_again);
-    clear_away(log.disk(), earlier, &obsolete, &broken)?;
+    let log = Log::resume(disk, config, log, snapshots)?;
+    let earlier = names.iter().filter(|name| is_quarantined(name) && !puts_aside_again);
+    remove_and_quarantine(log.disk(), earlier, &obsolete, &broken)?;
     let identity = stored.identity.clone();
     if !stored.established || !intact {
         // From here on there is a segment, and recovery notices if it is missing.
-        Stored { established: true, ..stored }.store(log.disk())?;
+        StoredIdentity { established: true, ..stored }.store(log.disk())?;
     }
     report.joined = stored.joined;
-    report.conclude(&restored, intact);
-    tell(config, &restored, &report);
+    report.finalize(&restored, intact);
+    log_recovery(config, &restored, &report);
     Ok(OpenedLog { log, restored, identity, report })
 }
 
@@ -108,8 +109,12 @@ fn is_blank(Plan { restored, report, .. }: &Plan) -> bool {
 }
 
 /// Removes the segments of a blank log, so that it can begin again with other members.
-fn reset(disk: &dyn Disk, stored: Stored, names: &[String]) -> Result<Stored, OpenError> {
-    let stored = Stored { established: false, ..stored };
+fn reset_blank_log(
+    disk: &dyn Disk,
+    stored: StoredIdentity,
+    names: &[String],
+) -> Result<StoredIdentity, OpenError> {
+    let stored = StoredIdentity { established: false, ..stored };
     stored.store(disk)?;
     // The newest first: after a crash, the rest is the log of an earlier start.
     for file in segment_files(names)?.iter().rev() {
@@ -121,16 +126,16 @@ fn reset(disk: &dyn Disk, stored: Stored, names: &[String]) -> Result<Stored, Op
 
 /// Rewrites a snapshot that may not be durable, before files that it replaces go. Returns false if
 /// the disk is full and those files may stay.
-fn make_certain(
+fn rewrite_snapshot(
     snapshots: &SnapshotStore,
     snapshot: &Snapshot,
     may_stay: bool,
 ) -> Result<bool, OpenError> {
-    match snapshots.write_again(snapshot) {
+    match snapshots.rewrite_snapshot(snapshot) {
         Ok(true) => Ok(true),
         Ok(false) => {
             let changed = io::ErrorKind::InvalidData.into();
-            Err(DiskError::of("read again", "a snapshot")(changed).into())
+            Err(DiskError::context("read again", "a snapshot")(changed).into())
         }
         Err(error) if may_stay && error.is_no_space() => {
             tracing::warn!(
@@ -142,7 +147,7 @@ fn make_certain(
     }
 }
 
-fn tell(config: &WalConfig, restored: &Restored, report: &RecoveryReport) {
+fn log_recovery(config: &WalConfig, restored: &Restored, report: &RecoveryReport) {
     tracing::info!(dir = %config.dir.display(), ?report, "opened the log");
     if report.torn_bytes > 0 {
         tracing::warn!(bytes = report.torn_bytes, "dropped a torn write, never acknowledged");
@@ -168,34 +173,34 @@ fn tell(config: &WalConfig, restored: &Restored, report: &RecoveryReport) {
 
 /// The identity of the directory, stored or, if the directory is empty, new; and whether it is
 /// intact.
-fn identify(
+fn load_or_generate_identity(
     disk: &dyn Disk,
     config: &WalConfig,
     names: &[String],
-) -> Result<(Stored, bool), OpenError> {
-    if let Some((stored, intact)) = find_owner(disk, names)? {
+) -> Result<(StoredIdentity, bool), OpenError> {
+    if let Some((stored, intact)) = find_identity(disk, names)? {
         stored.check_owner(config)?;
         remove_temporary_files(disk, names)?;
         return Ok((stored, intact));
     }
     remove_temporary_files(disk, names)?;
-    Ok((Stored::draw(disk, config)?, true))
+    Ok((StoredIdentity::generate(disk, config)?, true))
 }
 
 /// The stored identity of the directory, and whether it is intact; `None` if there is no log.
-pub(crate) fn find_owner(
+pub(crate) fn find_identity(
     disk: &dyn Disk,
     names: &[String],
-) -> Result<Option<(Stored, bool)>, OpenError> {
+) -> Result<Option<(StoredIdentity, bool)>, OpenError> {
     if names.iter().any(|name| name == JOURNAL_FILE) {
         // The journal may have the only copy of durable data.
         return Err(OpenError::Shared { file: JOURNAL_FILE });
     }
     let files = segment_files(names)?;
     if names.iter().any(|name| name == IDENTITY_FILE) {
-        return Stored::load(disk).map(Some);
+        return StoredIdentity::load(disk).map(Some);
     }
-    if !files.is_empty() || !SnapshotFiles::among(names).is_empty() {
+    if !files.is_empty() || !SnapshotFiles::from_names(names).is_empty() {
         let what = "it is missing, and there are segments or snapshots that belong to somebody";
         return Err(OpenError::corrupt(IDENTITY_FILE, 0, what));
     }
@@ -204,7 +209,7 @@ pub(crate) fn find_owner(
 
 /// Removes obsolete files, and quarantines damaged ones by renaming them. These replace the
 /// `earlier` quarantined files.
-fn clear_away<'a>(
+fn remove_and_quarantine<'a>(
     disk: &dyn Disk,
     earlier: impl Iterator<Item = &'a String>,
     obsolete: &[String],
@@ -223,13 +228,13 @@ fn clear_away<'a>(
     }
     for name in broken {
         let aside = format!("{name}{BROKEN_SUFFIX}");
-        disk.rename(name, &aside).map_err(DiskError::of("rename", name))?;
+        disk.rename(name, &aside).map_err(DiskError::context("rename", name))?;
     }
     sync_directory(disk)
 }
 
 /// Whether this is the name of a file that an earlier start quarantined.
-pub(crate) fn is_put_aside(name: &str) -> bool {
+pub(crate) fn is_quarantined(name: &str) -> bool {
     let known = name.starts_with("segment-") || name.starts_with("snapshot-");
     known && name.ends_with(BROKEN_SUFFIX)
 }

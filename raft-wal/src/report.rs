@@ -50,13 +50,13 @@ pub struct RecoveryReport {
 
 impl RecoveryReport {
     /// How much damage recovery found and repaired. A torn write does not count.
-    pub(crate) fn damages(&self) -> u64 {
+    pub(crate) fn damage_count(&self) -> u64 {
         let single = u64::from(self.identity_repaired) + u64::from(self.damage.is_some());
         single + self.header_copies_damaged + self.snapshots_damaged
     }
 
     /// Adds the fields that a plan does not know, or only at its end.
-    pub(crate) fn conclude(&mut self, restored: &Restored, identity_intact: bool) {
+    pub(crate) fn finalize(&mut self, restored: &Restored, identity_intact: bool) {
         self.identity_repaired = !identity_intact;
         self.entries = restored.entries.len() as u64;
     }

@@ -7,8 +7,10 @@ use raft_core::{GroupId, LogIndex, LogPosition, Membership};
 use crate::config::SEGMENT_FILE_BYTES_MAX;
 use crate::disk::{Disk, NamedFile};
 use crate::error::OpenError;
-use crate::format::batch::Outcome;
-use crate::format::header::{HeaderError, Link, SEGMENT_PREFIX, SegmentHeader, segment_name};
+use crate::format::batch::EndState;
+use crate::format::header::{
+    HeaderError, SEGMENT_PREFIX, SegmentHeader, SegmentLink, segment_name,
+};
 use crate::format::record::Record;
 use crate::format::walk::{Batch, End, Step, Walker};
 use crate::report::Damage;
@@ -32,7 +34,7 @@ pub(crate) struct SegmentFile {
 #[derive(Clone, Debug)]
 pub(crate) struct ScannedBatch {
     pub(crate) offset: u64,
-    pub(crate) outcome: Outcome,
+    pub(crate) outcome: EndState,
     pub(crate) records: Vec<(GroupId, Record)>,
 }
 
@@ -48,7 +50,7 @@ pub(crate) struct Scan {
     /// The batches up to the end or the damage, without seals and sync markers.
     pub(crate) batches: Vec<ScannedBatch>,
     /// The end of its data, which the header of the successor must match.
-    pub(crate) link: Link,
+    pub(crate) link: SegmentLink,
     /// The successor that the seal names, even if the seal is after the damage.
     pub(crate) sealed_for: Option<u64>,
     /// Whether nothing was ever written after the header.
@@ -57,7 +59,7 @@ pub(crate) struct Scan {
     /// The damage, if any.
     pub(crate) fault: Option<Damage>,
     /// The outcome of the segment's last batch, if it is known in spite of the damage.
-    pub(crate) surviving: Option<Outcome>,
+    pub(crate) surviving: Option<EndState>,
     /// The last membership change that is readable after the damage.
     pub(crate) surviving_members: Option<Membership>,
 }
@@ -87,7 +89,7 @@ pub(crate) fn segment_files(names: &[String]) -> Result<Vec<SegmentFile>, OpenEr
 /// The names of segments that a newer one supersedes. The process that wrote it ended before their
 /// removal was durable.
 #[derive(Debug, Default)]
-pub(crate) struct Replaced {
+pub(crate) struct SupersededSegments {
     /// The newer segment has a copy of them.
     pub(crate) copied: Vec<String>,
     /// An operator has accepted the loss of what they hold, and no other node has it.
@@ -95,12 +97,12 @@ pub(crate) struct Replaced {
 }
 
 /// Takes the replaced segments out of `files`.
-pub(crate) fn take_replaced(
+pub(crate) fn take_superseded(
     disk: &dyn Disk,
     directory: u128,
     files: &mut Vec<SegmentFile>,
-) -> Result<Replaced, OpenError> {
-    let mut replaced = Replaced::default();
+) -> Result<SupersededSegments, OpenError> {
+    let mut replaced = SupersededSegments::default();
     let mut kept = Vec::new();
     let mut newer: Option<SegmentHeader> = None;
     for file in files.drain(..).rev() {
@@ -140,14 +142,14 @@ impl Scan {
         directory: u128,
     ) -> Result<Self, OpenError> {
         let mut content = Vec::new();
-        Ok(Self::begin(&mut content, disk, file, directory)?.complete(&content))
+        Ok(Self::read_header(&mut content, disk, file, directory)?.parse_body(&content))
     }
 
     /// Reads a segment into `content`, and checks only its header. Only this part needs the disk.
     ///
     /// # Errors
     /// The same as for [`Self::read`].
-    pub(crate) fn begin(
+    pub(crate) fn read_header(
         content: &mut Vec<u8>,
         disk: &dyn Disk,
         file: SegmentFile,
@@ -177,7 +179,11 @@ impl Scan {
         }
         Ok(Self {
             copy_damaged: !intact,
-            link: Link { id: header.id, end: header.bytes(), chain: header.chain() },
+            link: SegmentLink {
+                id: header.id,
+                end: header.encoded_len(),
+                chain: header.initial_chain(),
+            },
             header: Some(header),
             fault: None,
             ..Self::unreadable(file, length, "")
@@ -185,9 +191,9 @@ impl Scan {
     }
 
     /// Reads the batches after the header, if that is valid.
-    pub(crate) fn complete(mut self, content: &[u8]) -> Self {
+    pub(crate) fn parse_body(mut self, content: &[u8]) -> Self {
         if let Some(header) = self.header.take() {
-            self.walk(&header, content);
+            self.walk_batches(&header, content);
             self.header = Some(header);
         }
         self
@@ -196,7 +202,7 @@ impl Scan {
     fn unreadable(file: SegmentFile, bytes: u64, what: &str) -> Self {
         let fault = Damage { file: file.name.clone(), offset: 0, what: what.to_owned() };
         Self {
-            link: Link { id: file.id, end: 0, chain: 0 },
+            link: SegmentLink { id: file.id, end: 0, chain: 0 },
             file,
             bytes,
             header: None,
@@ -212,17 +218,17 @@ impl Scan {
     }
 
     /// Reads the batches after the header, up to a clean or torn end or to damage.
-    fn walk(&mut self, header: &SegmentHeader, bytes: &[u8]) {
-        let Link { end, chain, .. } = self.link;
+    fn walk_batches(&mut self, header: &SegmentHeader, bytes: &[u8]) {
+        let SegmentLink { end, chain, .. } = self.link;
         // The header was decoded from memory, so its length fits.
         let mut walker = Walker::new(bytes, header.salt, header.id, end as usize, chain);
-        self.untouched = walker.nothing_follows();
+        self.untouched = walker.is_rest_unwritten();
         loop {
             let fault = match walker.step() {
-                Step::Batch(batch) => match self.take(batch) {
+                Step::Batch(batch) => match self.add_batch(batch) {
                     Ok(true) => {
                         let (end, chain) = (walker.offset(), walker.chain());
-                        self.link = Link { end, chain, ..self.link };
+                        self.link = SegmentLink { end, chain, ..self.link };
                         continue;
                     }
                     Ok(false) => continue,
@@ -238,16 +244,16 @@ impl Scan {
                 }
                 Step::End(End::Damaged { what }) => (walker.offset(), what),
             };
-            self.surviving = walker.surviving_outcome();
-            self.surviving_members = walker.surviving_members();
-            self.sealed_for = self.sealed_for.or_else(|| walker.surviving_seal());
-            self.set_fault(fault.0, fault.1);
+            self.surviving = walker.salvage_end_state();
+            self.surviving_members = walker.salvage_membership();
+            self.sealed_for = self.sealed_for.or_else(|| walker.salvage_seal());
+            self.set_damage(fault.0, fault.1);
             return;
         }
     }
 
     /// Takes a batch; returns whether it counts as data, which a seal does not.
-    fn take(&mut self, batch: Batch) -> Result<bool, (u64, &'static str)> {
+    fn add_batch(&mut self, batch: Batch) -> Result<bool, (u64, &'static str)> {
         let offset = batch.header.frame.offset;
         if self.sealed_for.is_some() {
             return Err((offset, "a batch stands behind the seal"));
@@ -270,17 +276,17 @@ impl Scan {
     }
 
     /// The outcome of the last batch, or of the header.
-    pub(crate) fn outcome(&self) -> Outcome {
+    pub(crate) fn end_state(&self) -> EndState {
         let at_start = || {
             self.header
                 .as_ref()
-                .map(|it| Outcome { hard_state: it.hard_state, last: it.base.position })
+                .map(|it| EndState { hard_state: it.hard_state, last: it.base.position })
         };
         let last = self.batches.last().map(|batch| batch.outcome);
         last.or_else(at_start).unwrap_or_default()
     }
 
-    pub(crate) fn set_fault(&mut self, offset: u64, what: String) {
+    pub(crate) fn set_damage(&mut self, offset: u64, what: String) {
         self.fault = Some(Damage { file: self.file.name.clone(), offset, what });
     }
 
@@ -291,7 +297,7 @@ impl Scan {
 
     /// Returns the damage if this segment does not continue all of `previous`. `is_last` is true
     /// for the last segment of the log.
-    pub(crate) fn break_behind(&self, previous: &Self, is_last: bool) -> Option<Damage> {
+    pub(crate) fn discontinuity_after(&self, previous: &Self, is_last: bool) -> Option<Damage> {
         if previous.fault.is_some() {
             return previous.fault.clone();
         }

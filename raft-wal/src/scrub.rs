@@ -6,7 +6,7 @@ use std::sync::Arc;
 use raft_core::Snapshot;
 
 use crate::disk::Disk;
-use crate::format::header::Link;
+use crate::format::header::SegmentLink;
 use crate::report::Damage;
 use crate::scan::{Scan, segment_files};
 use crate::snapshots::SnapshotStore;
@@ -16,17 +16,17 @@ pub struct ScrubJob {
     pub(crate) disk: Arc<dyn Disk>,
     pub(crate) directory: u128,
     pub(crate) snapshots: SnapshotStore,
-    pub(crate) target: Target,
+    pub(crate) target: ScrubTarget,
 }
 
 /// The file to check.
 #[derive(Clone, Debug)]
-pub(crate) enum Target {
+pub(crate) enum ScrubTarget {
     /// A sealed segment, and where its successor says that its data end.
     Segment {
         name: String,
         id: u64,
-        link: Link,
+        link: SegmentLink,
     },
     Snapshot(Snapshot),
 }
@@ -35,7 +35,7 @@ pub(crate) enum Target {
 #[doc(alias = "ScrubResult")]
 #[derive(Debug)]
 pub struct Scrubbed {
-    pub(crate) target: Target,
+    pub(crate) target: ScrubTarget,
     pub(crate) damage: Option<Damage>,
     bytes: u64,
 }
@@ -67,10 +67,10 @@ impl ScrubJob {
             wanted
         };
         let damage = match &target {
-            Target::Segment { name, id: _, link } => {
-                check_segment(disk.as_ref(), directory, name, *link, &mut count)
+            ScrubTarget::Segment { name, id: _, link } => {
+                scrub_segment(disk.as_ref(), directory, name, *link, &mut count)
             }
-            Target::Snapshot(snapshot) => {
+            ScrubTarget::Snapshot(snapshot) => {
                 let what = snapshots.verify(snapshot, &mut count);
                 what.map(|what| Damage { file: snapshot.id().to_string(), offset: 0, what })
             }
@@ -79,11 +79,11 @@ impl ScrubJob {
     }
 }
 
-fn check_segment(
+fn scrub_segment(
     disk: &dyn Disk,
     directory: u128,
     name: &str,
-    link: Link,
+    link: SegmentLink,
     pace: &mut dyn FnMut(u64) -> bool,
 ) -> Option<Damage> {
     let damage =

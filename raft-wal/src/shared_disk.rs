@@ -36,7 +36,7 @@ use raft_env::thread::{self, JoinHandle};
 use rustix::io::Errno;
 
 use crate::disk::{Disk, DiskFile};
-use crate::error::{DiskError, OpenError, is_full};
+use crate::error::{DiskError, OpenError, is_disk_full};
 use crate::file_disk::open_directory;
 use crate::format::{BLOCK_BYTES, round_up};
 use crate::identity::TEMPORARY_JOURNAL_FILE;
@@ -47,7 +47,7 @@ mod group;
 mod journal;
 pub(crate) mod replay;
 
-use commit::{Commit, Queued};
+use commit::{GroupCommit, SyncRequest};
 use file::CurrentName;
 use group::GroupDisk;
 use journal::Journal;
@@ -71,7 +71,7 @@ pub const JOURNAL_HALF_BYTES: u64 = 16 << 20;
 pub struct SharedDisk {
     shared: Arc<Shared>,
     /// The groups whose disks were ever handed out, with their claims.
-    groups: Mutex<BTreeMap<GroupId, Weak<Claim>>>,
+    groups: Mutex<BTreeMap<GroupId, Weak<GroupClaim>>>,
     /// The thread that checkpoints files early.
     settler: Option<JoinHandle<()>>,
 }
@@ -91,13 +91,13 @@ pub struct SharedDiskStats {
 }
 
 /// The claim on the files of a group. Every disk and file that can write to them holds it.
-struct Claim;
+struct GroupClaim;
 
 /// State shared by all groups.
 pub(crate) struct Shared {
     disk: Arc<dyn Disk>,
     journal: Mutex<Journal>,
-    commit: Commit,
+    commit: GroupCommit,
     files: Mutex<Files>,
     /// Held while checkpointing the older half of the journal: one thread at a time.
     settling: Mutex<()>,
@@ -115,7 +115,7 @@ struct Files {
     /// Files open for writing, by their current names.
     open: BTreeMap<String, Arc<CurrentName>>,
     /// Files that a replay of the journal would write to.
-    mentioned: BTreeMap<String, Mentioned>,
+    mentioned: BTreeMap<String, JournaledFile>,
     /// The number of the newest half of the journal.
     generation: u64,
     /// The number of directory syncs that have begun, and the last one that succeeded.
@@ -124,18 +124,18 @@ struct Files {
 }
 
 /// The state of a file in the journal.
-struct Mentioned {
+struct JournaledFile {
     /// The last generation that mentions the file.
     last: u64,
     /// The first generation that mentions it since the file itself was last synced.
     unsettled_since: Option<u64>,
     /// Keeps the file open after its log closed it: if the system fails to write it later, it
     /// reports that only to open handles.
-    file: Arc<SecondHandle>,
+    file: Arc<SyncHandle>,
 }
 
 /// A second handle of a file, so that any thread can sync it while its log continues to write.
-type SecondHandle = Mutex<Box<dyn DiskFile>>;
+type SyncHandle = Mutex<Box<dyn DiskFile>>;
 
 impl SharedDisk {
     /// Opens and locks the directory, and copies the journal into its files. If there is no
@@ -153,11 +153,12 @@ impl SharedDisk {
             for () in raft_env::sync::iter(&woken) {
                 let Some(shared) = shared.upgrade() else { return };
                 // After a failure here all later operations fail too, and report the reason.
-                let _ = shared.settle_older();
+                let _ = shared.checkpoint_older_half();
             }
         };
         let thread = thread::spawn("wal-settle", settle);
-        let thread = thread.map_err(DiskError::of("start", "the thread that settles files"))?;
+        let thread =
+            thread.map_err(DiskError::context("start", "the thread that settles files"))?;
         *lock(&disk.shared.wake_settler) = Some(wake);
         disk.settler = Some(thread);
         Ok(disk)
@@ -176,7 +177,7 @@ impl SharedDisk {
         let files = Files { generation: journal.generation(), ..Files::default() };
         let shared = Shared {
             disk,
-            commit: Commit::new(journal.batch_bytes_max()),
+            commit: GroupCommit::new(journal.batch_bytes_max()),
             journal: Mutex::new(journal),
             files: Mutex::new(files),
             settling: Mutex::default(),
@@ -198,7 +199,7 @@ impl SharedDisk {
         if in_use.get(&group).is_some_and(|it| it.strong_count() > 0) {
             return Err(OpenError::GroupInUse { group });
         }
-        let claim = Arc::new(Claim);
+        let claim = Arc::new(GroupClaim);
         in_use.insert(group, Arc::downgrade(&claim));
         Ok(Arc::new(GroupDisk::new(&self.shared, group, claim)))
     }
@@ -208,7 +209,7 @@ impl SharedDisk {
     #[doc(alias = "directory id")]
     #[must_use]
     pub fn directory(&self) -> u128 {
-        lock(&self.shared.journal).directory()
+        lock(&self.shared.journal).directory_id()
     }
 
     /// Counts since the disk was opened.
@@ -232,11 +233,11 @@ impl Shared {
     /// Runs an operation unless the disk has failed. After the first failure no group writes or
     /// syncs anything, because nobody knows what the system lost. An error that concerns only this
     /// file or name goes only to the caller.
-    fn unless_failed<T>(&self, act: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
-        self.commit.check()?;
+    fn with_poison_guard<T>(&self, act: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
+        self.commit.check_not_failed()?;
         let outcome = act();
         if let Err(error) = &outcome
-            && !is_harmless(error)
+            && !is_non_fatal(error)
         {
             self.commit.fail(error);
         }
@@ -244,17 +245,17 @@ impl Shared {
     }
 
     /// Makes bytes durable that were written to a file.
-    fn journal(&self, record: Queued) -> io::Result<()> {
+    fn commit_to_journal(&self, record: SyncRequest) -> io::Result<()> {
         self.commit.commit(record, |records| self.write_journal(records))
     }
 
     /// Writes the records of all waiting logs to the journal. One of them calls this for all.
-    fn write_journal(&self, records: &[Queued]) -> io::Result<()> {
+    fn write_journal(&self, records: &[SyncRequest]) -> io::Result<()> {
         let mut journal = lock(&self.journal);
-        if !journal.has_room(records) {
+        if !journal.has_space(records) {
             // The half that is overwritten must no longer be needed.
-            self.settle_older()?;
-            journal.begin_next()?;
+            self.checkpoint_older_half()?;
+            journal.switch_half()?;
             let mut files = self.files();
             files.generation = journal.generation();
             let read = files.generation - 1;
@@ -264,32 +265,32 @@ impl Shared {
                 let _ = wake.try_send(()); // If this fails, the thread is already about to look.
             }
         }
-        self.files().mention(records);
+        self.files().track_journaled(records);
         journal.append(records)
     }
 
     /// Checkpoints the older half of the journal: syncs the files that have data only there.
-    fn settle_older(&self) -> io::Result<()> {
+    fn checkpoint_older_half(&self) -> io::Result<()> {
         let _one_at_a_time = lock(&self.settling);
-        while let Some(file) = self.files().next_unsettled() {
+        while let Some(file) = self.files().take_next_dirty() {
             self.sync_file(|| lock(&file).sync())?;
         }
-        self.commit.check()
+        self.commit.check_not_failed()
     }
 
     /// Checkpoints a file, so that a replay writes nothing into a later file with this name.
     ///
     /// Nobody may sync the file meanwhile; the logs do not.
-    fn settle(&self, name: &str) -> io::Result<()> {
+    fn checkpoint_file(&self, name: &str) -> io::Result<()> {
         let file = self.files().mentioned.get(name).map(|mentioned| Arc::clone(&mentioned.file));
-        let Some(file) = file else { return self.commit.check() };
+        let Some(file) = file else { return self.commit.check_not_failed() };
         self.sync_file(|| lock(&file).sync())?;
-        self.journal(Queued::Settled { file: name.to_owned() })
+        self.commit_to_journal(SyncRequest::Settled { file: name.to_owned() })
     }
 
     fn sync_file(&self, sync: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
         self.commit.count_file_sync();
-        self.commit.check()?;
+        self.commit.check_not_failed()?;
         // Every error is a failure here, whatever its reason.
         sync().inspect_err(|error| self.commit.fail(error))
     }
@@ -298,9 +299,9 @@ impl Shared {
     /// allocate space only now. If there is none, only the log that wrote the file gets the error.
     fn sync_new_file(&self, sync: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
         self.commit.count_file_sync();
-        self.commit.check()?;
+        self.commit.check_not_failed()?;
         sync().inspect_err(|error| {
-            if !is_full(error) {
+            if !is_disk_full(error) {
                 self.commit.fail(error);
             }
         })
@@ -313,14 +314,14 @@ impl Shared {
 
 impl Files {
     /// Notes the files of records that are about to go into the newest half.
-    fn mention(&mut self, records: &[Queued]) {
+    fn track_journaled(&mut self, records: &[SyncRequest]) {
         for record in records {
             match record {
-                Queued::Settled { file } => drop(self.mentioned.remove(file)),
-                Queued::Written { file, handle, .. } => {
+                SyncRequest::Settled { file } => drop(self.mentioned.remove(file)),
+                SyncRequest::Written { file, handle, .. } => {
                     let last = self.generation;
                     let new =
-                        || Mentioned { last, unsettled_since: None, file: Arc::clone(handle) };
+                        || JournaledFile { last, unsettled_since: None, file: Arc::clone(handle) };
                     let mentioned = self.mentioned.entry(file.clone()).or_insert_with(new);
                     mentioned.last = last;
                     mentioned.unsettled_since.get_or_insert(last);
@@ -331,9 +332,9 @@ impl Files {
 
     /// Returns a file that has data only in the older half, and marks it as clean: the caller is
     /// about to sync it. Later records make it dirty again.
-    fn next_unsettled(&mut self) -> Option<Arc<SecondHandle>> {
+    fn take_next_dirty(&mut self) -> Option<Arc<SyncHandle>> {
         let newest = self.generation;
-        let is_older = |it: &&mut Mentioned| it.unsettled_since.is_some_and(|it| it < newest);
+        let is_older = |it: &&mut JournaledFile| it.unsettled_since.is_some_and(|it| it < newest);
         let mentioned = self.mentioned.values_mut().find(is_older)?;
         mentioned.unsettled_since = None;
         Some(Arc::clone(&mentioned.file))
@@ -341,7 +342,7 @@ impl Files {
 }
 
 /// Whether the error means that nothing was done and nothing changed.
-fn is_harmless(error: &io::Error) -> bool {
+fn is_non_fatal(error: &io::Error) -> bool {
     use io::ErrorKind::{
         AlreadyExists, DirectoryNotEmpty, Interrupted, IsADirectory, NotADirectory, NotFound,
         PermissionDenied,
@@ -356,5 +357,7 @@ fn is_harmless(error: &io::Error) -> bool {
         PermissionDenied,
     ];
     let too_many_open = [Errno::MFILE, Errno::NFILE].map(|it| Some(it.raw_os_error()));
-    kinds.contains(&error.kind()) || too_many_open.contains(&error.raw_os_error()) || is_full(error)
+    kinds.contains(&error.kind())
+        || too_many_open.contains(&error.raw_os_error())
+        || is_disk_full(error)
 }

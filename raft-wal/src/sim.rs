@@ -80,26 +80,25 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use crate::disk::{Disk, DiskFile};
-use crate::format::mix;
+use crate::format::splitmix64;
 
+mod corruption;
 mod fault;
 mod file;
 mod latency;
 mod power;
-mod rest;
 mod state;
 mod stats;
 #[cfg(test)]
 mod tests;
 
+pub use corruption::Damage;
+use fault::Target;
 pub use fault::{Fault, FaultRule, Operation};
 pub use latency::{Cost, Latency};
 pub use power::{PowerCut, PowerCuts, Unsynced};
-pub use rest::Damage;
+use state::{NameChange, OpOutcome, State};
 pub use stats::SimStats;
-
-use fault::Target;
-use state::{Fate, NameChange, State};
 
 /// A simulated disk. Clones are the same disk. This handle stays valid after a
 /// [`crash`](SimDisk::crash) or a [`restart`](SimDisk::restart), while files opened before only
@@ -117,7 +116,7 @@ impl SimDisk {
     /// everything random.
     #[must_use]
     pub fn new(seed: u64) -> Self {
-        let state = State { random: mix(seed ^ 0xD15C), ..State::default() };
+        let state = State { random: splitmix64(seed ^ 0xD15C), ..State::default() };
         Self { state: Arc::new(Mutex::new(state)), life: None }
     }
 
@@ -127,10 +126,10 @@ impl SimDisk {
     #[must_use]
     pub fn for_this_life(&self) -> Self {
         let life = self.state().life;
-        self.in_life(life)
+        self.for_boot(life)
     }
 
-    fn in_life(&self, life: u64) -> Self {
+    fn for_boot(&self, life: u64) -> Self {
         Self { state: Arc::clone(&self.state), life: Some(life) }
     }
 
@@ -149,7 +148,7 @@ impl SimDisk {
 
     /// Ends the process that uses the disk, without a power cut: its writes stay. Ends all faults.
     pub fn restart(&self) {
-        self.state().begin_life();
+        self.state().begin_boot();
     }
 
     /// Copies the disk as it is, with its capacity and latency but without faults, to try several
@@ -173,7 +172,7 @@ impl SimDisk {
 
     /// Adds a rule for faults. If several rules match an operation, the first one applies.
     pub fn add_fault(&self, rule: FaultRule) {
-        if rule.can_hit_again() {
+        if rule.is_active() {
             self.state().rules.push(rule);
         }
     }
@@ -226,7 +225,7 @@ impl SimDisk {
     /// The used bytes: the lengths of all files that have a name or are open.
     #[must_use]
     pub fn used_bytes(&self) -> u64 {
-        self.state().used()
+        self.state().used_bytes()
     }
 
     /// Sets the cost of operations, for all boots.
@@ -249,26 +248,26 @@ impl SimDisk {
     }
 
     /// Runs an operation, unless a fault hits it.
-    fn operate<T>(
+    fn run_with_faults<T>(
         &self,
         operation: Operation,
         target: Target<'_>,
-        act: impl FnOnce(&mut State, Fate) -> io::Result<T>,
+        act: impl FnOnce(&mut State, OpOutcome) -> io::Result<T>,
     ) -> io::Result<T> {
         let mut state = self.state();
-        state.check_life(self.life)?;
-        state.stats.operations += u64::from(operation.changes());
-        state.charge_operation(operation);
-        match state.due(operation, target) {
-            None => act(&mut state, Fate::Succeeds),
+        state.check_boot(self.life)?;
+        state.stats.operations += u64::from(operation.is_mutation());
+        state.add_operation_cost(operation);
+        match state.next_fault(operation, target) {
+            None => act(&mut state, OpOutcome::Succeeds),
             Some(Fault::Full) => {
                 state.full = true;
-                act(&mut state, Fate::Succeeds)
+                act(&mut state, OpOutcome::Succeeds)
             }
             Some(Fault::Slow(longer)) => {
                 state.stats.slow_operations += 1;
-                state.charge(u64::try_from(longer.as_nanos()).unwrap_or(u64::MAX));
-                act(&mut state, Fate::Succeeds)
+                state.add_cost(u64::try_from(longer.as_nanos()).unwrap_or(u64::MAX));
+                act(&mut state, OpOutcome::Succeeds)
             }
             Some(Fault::Interrupted) => {
                 state.stats.interruptions += 1;
@@ -279,44 +278,47 @@ impl SimDisk {
                     state.powerless = true;
                     state.stats.operations_cut += 1;
                 } else {
-                    state.note_error(operation);
+                    state.count_error(operation);
                 }
                 // Chance decides how far the operation went; it always fails.
-                let _outcome = act(&mut state, Fate::Fails);
+                let _outcome = act(&mut state, OpOutcome::Fails);
                 Err(io::Error::other("injected fault"))
             }
-            Some(lie) => act(&mut state, Fate::Lies(lie)),
+            Some(lie) => act(&mut state, OpOutcome::Lies(lie)),
         }
     }
 
-    fn look<T>(&self, act: impl FnOnce(&mut State) -> io::Result<T>) -> io::Result<T> {
+    fn run_without_faults<T>(
+        &self,
+        act: impl FnOnce(&mut State) -> io::Result<T>,
+    ) -> io::Result<T> {
         let mut state = self.state();
-        state.check_life(self.life)?;
+        state.check_boot(self.life)?;
         act(&mut state)
     }
 }
 
 impl Disk for SimDisk {
     fn list(&self) -> io::Result<Vec<String>> {
-        self.operate(Operation::List, Target::Directory, |state, _| {
+        self.run_with_faults(Operation::List, Target::Directory, |state, _| {
             Ok(state.names.keys().cloned().collect())
         })
     }
 
     fn create(&self, name: &str) -> io::Result<Box<dyn DiskFile>> {
-        let file = self.operate(Operation::Create, Target::Name(name), |state, fate| {
+        let file = self.run_with_faults(Operation::Create, Target::Name(name), |state, fate| {
             let file = state.create(name, fate)?;
-            Ok(state.opened(file, fate))
+            Ok(state.open_handle(file, fate))
         })?;
-        Ok(self.handle(file))
+        Ok(self.file_handle(file))
     }
 
     fn open(&self, name: &str) -> io::Result<Box<dyn DiskFile>> {
-        let file = self.operate(Operation::Open, Target::Name(name), |state, fate| {
-            let file = state.named(name)?;
-            Ok(state.opened(file, fate))
+        let file = self.run_with_faults(Operation::Open, Target::Name(name), |state, fate| {
+            let file = state.lookup(name)?;
+            Ok(state.open_handle(file, fate))
         })?;
-        Ok(self.handle(file))
+        Ok(self.file_handle(file))
     }
 
     fn open_to_write(&self, name: &str) -> io::Result<Box<dyn DiskFile>> {
@@ -324,8 +326,8 @@ impl Disk for SimDisk {
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
-        self.operate(Operation::Rename, Target::Names(from, to), |state, fate| {
-            let file = state.named(from)?;
+        self.run_with_faults(Operation::Rename, Target::Names(from, to), |state, fate| {
+            let file = state.lookup(from)?;
             let (from, to) = (from.to_owned(), to.to_owned());
             state.change_name(NameChange::Rename { from, to, file }, fate);
             Ok(())
@@ -333,28 +335,28 @@ impl Disk for SimDisk {
     }
 
     fn remove(&self, name: &str) -> io::Result<()> {
-        self.operate(Operation::Remove, Target::Name(name), |state, fate| {
-            state.named(name)?;
+        self.run_with_faults(Operation::Remove, Target::Name(name), |state, fate| {
+            state.lookup(name)?;
             state.change_name(NameChange::Remove { name: name.to_owned() }, fate);
             Ok(())
         })
     }
 
     fn sync_directory(&self) -> io::Result<()> {
-        self.operate(Operation::SyncDirectory, Target::Directory, |state, fate| {
+        self.run_with_faults(Operation::SyncDirectory, Target::Directory, |state, fate| {
             state.sync_directory(fate);
             Ok(())
         })
     }
 
     fn random(&self) -> io::Result<u64> {
-        self.look(|state| Ok(state.next_random()))
+        self.run_without_faults(|state| Ok(state.next_random()))
     }
 }
 
 impl SimDisk {
-    fn handle(&self, (file, life): (u64, u64)) -> Box<dyn DiskFile> {
-        Box::new(SimFile { disk: self.in_life(life), file })
+    fn file_handle(&self, (file, life): (u64, u64)) -> Box<dyn DiskFile> {
+        Box::new(SimFile { disk: self.for_boot(life), file })
     }
 }
 
@@ -368,30 +370,30 @@ impl Drop for SimFile {
     fn drop(&mut self) {
         let mut state = self.disk.state();
         if self.disk.life == Some(state.life) {
-            state.closed(self.file);
+            state.close_handle(self.file);
         }
     }
 }
 
 impl DiskFile for SimFile {
     fn bytes(&self) -> io::Result<u64> {
-        self.disk.look(|state| Ok(state.file(self.file)?.bytes() as u64))
+        self.disk.run_without_faults(|state| Ok(state.file(self.file)?.byte_len() as u64))
     }
 
     fn read_at(&self, into: &mut [u8], offset: u64) -> io::Result<usize> {
-        self.disk.operate(Operation::Read, Target::File(self.file), |state, _| {
+        self.disk.run_with_faults(Operation::Read, Target::File(self.file), |state, _| {
             state.read(self.file, into, offset)
         })
     }
 
     fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<usize> {
-        self.disk.operate(Operation::Write, Target::File(self.file), |state, fate| {
+        self.disk.run_with_faults(Operation::Write, Target::File(self.file), |state, fate| {
             state.write(self.file, bytes, offset, fate)
         })
     }
 
     fn sync(&self) -> io::Result<()> {
-        self.disk.operate(Operation::Sync, Target::File(self.file), |state, fate| {
+        self.disk.run_with_faults(Operation::Sync, Target::File(self.file), |state, fate| {
             state.sync(self.file, fate)
         })
     }

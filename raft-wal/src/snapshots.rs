@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use bytes::Bytes;
 use raft_core::{ChunkOrder, Incoming, LogBase, LogIndex, LogPosition, Snapshot, SnapshotId};
 
-use crate::disk::{Disk, NamedFile, check_in_place, discard, sync_directory};
+use crate::disk::{Disk, NamedFile, check_file_present, remove_best_effort, sync_directory};
 use crate::error::{DiskError, WalError};
 use crate::format::snapshot::{CHUNK_BYTES, HEADER_BYTES, decode_header};
 use crate::identity::IDENTITY_FILE;
@@ -16,10 +16,10 @@ mod files;
 mod reading;
 mod writing;
 
-use files::check;
-pub(crate) use files::{JudgedSnapshot, SnapshotFiles};
+use files::verify_file;
+pub(crate) use files::{CheckedSnapshot, SnapshotFiles};
 pub use reading::SnapshotReader;
-use writing::GrowingFile;
+use writing::TempSnapshotFile;
 pub use writing::{SnapshotWriter, snapshot_digest};
 
 const SNAPSHOT_PREFIX: &str = "snapshot-";
@@ -65,7 +65,7 @@ struct State {
     certain: Vec<SnapshotId>,
     /// Snapshots that a reader found damaged, not reported yet.
     damaged: Vec<Snapshot>,
-    arriving: Option<Arriving>,
+    arriving: Option<IncomingSnapshot>,
     /// Snapshots that are complete, checked and synced under a temporary name. Each waits for the
     /// write that replaces the log with it, while the next one may already arrive.
     arrived: Vec<(Snapshot, NamedFile)>,
@@ -74,11 +74,11 @@ struct State {
 }
 
 /// A snapshot that is arriving from another node.
-struct Arriving {
+struct IncomingSnapshot {
     snapshot: Snapshot,
     /// The number of bytes received.
     held: u64,
-    growing: GrowingFile,
+    growing: TempSnapshotFile,
 }
 
 impl SnapshotStore {
@@ -106,13 +106,13 @@ impl SnapshotStore {
 
     /// Checks that the next start would find the newest snapshot. It needs no other, so a missing
     /// older one only counts as damaged.
-    pub(crate) fn check_files(&self) -> Result<(), WalError> {
+    pub(crate) fn check_files_present(&self) -> Result<(), WalError> {
         // The lock keeps the files from being removed meanwhile. Its holder may be syncing, and the
         // log must not wait for that: it checks again soon.
         let Ok(mut state) = self.shared.state.try_lock() else { return Ok(()) };
         let State { held, damaged, .. } = &mut *state;
         let Some((newest, older)) = held.split_last() else { return Ok(()) };
-        check_in_place(self.disk(), &snapshot_name(newest.base.position))?;
+        check_file_present(self.disk(), &snapshot_name(newest.base.position))?;
         let is_gone =
             |it: &mut Snapshot| !self.disk().is_in_place(&snapshot_name(it.base.position));
         let older = ..older.len();
@@ -122,11 +122,11 @@ impl SnapshotStore {
 
     /// Replaces a disk error by a missing file, which a caller of the store may notice before the
     /// log.
-    fn explain(&self, error: WalError) -> WalError {
-        error.or_missing(|| {
-            check_in_place(self.disk(), IDENTITY_FILE)?;
+    fn diagnose_error(&self, error: WalError) -> WalError {
+        error.or_missing_file(|| {
+            check_file_present(self.disk(), IDENTITY_FILE)?;
             let newest = self.held().pop().map(|newest| snapshot_name(newest.base.position));
-            newest.map_or(Ok(()), |name| check_in_place(self.disk(), &name))
+            newest.map_or(Ok(()), |name| check_file_present(self.disk(), &name))
         })
     }
 
@@ -144,18 +144,19 @@ impl SnapshotStore {
     /// # Errors
     /// [`WalError::NoSpace`] or [`WalError::Disk`].
     pub fn create(&self, base: LogBase) -> Result<SnapshotWriter, WalError> {
-        let file = self.grow().map_err(|error| self.explain(error))?;
+        let file = self.create_temp_file().map_err(|error| self.diagnose_error(error))?;
         Ok(SnapshotWriter { store: self.clone(), base, file: Some(file) })
     }
 
-    fn grow(&self) -> Result<GrowingFile, WalError> {
+    fn create_temp_file(&self) -> Result<TempSnapshotFile, WalError> {
         let number = {
             let mut state = self.state();
             state.files += 1;
             state.files
         };
         let name = format!("{TEMPORARY_PREFIX}{SNAPSHOT_PREFIX}{number}.tmp");
-        GrowingFile::create(self.disk(), self.shared.directory, name).map_err(WalError::of_new_file)
+        TempSnapshotFile::create(self.disk(), self.shared.directory, name)
+            .map_err(WalError::from_allocation)
     }
 
     /// Stores what a node received of a snapshot, and returns how many bytes are here. Pass the
@@ -169,38 +170,40 @@ impl SnapshotStore {
     /// the process.
     pub fn store(&self, incoming: Incoming) -> Result<Option<(SnapshotId, u64)>, WalError> {
         let stored = match incoming {
-            Incoming::Begin(snapshot) => self.begin(snapshot).map(Some),
-            Incoming::Chunk { snapshot, offset, bytes } => self.take(snapshot, offset, &bytes),
+            Incoming::Begin(snapshot) => self.begin_receive(snapshot).map(Some),
+            Incoming::Chunk { snapshot, offset, bytes } => {
+                self.receive_chunk(snapshot, offset, &bytes)
+            }
             Incoming::Abandon(id) => {
                 let mut state = self.state();
                 if let Some(arriving) = state.arriving.take_if(|it| it.snapshot.id() == id) {
-                    discard(self.disk(), &arriving.growing.file.name);
+                    remove_best_effort(self.disk(), &arriving.growing.file.name);
                 }
-                self.discard_arrived(&mut state, |snapshot| snapshot.id() == id);
+                self.discard_received(&mut state, |snapshot| snapshot.id() == id);
                 Ok(None)
             }
         };
-        stored.map_err(|error| self.explain(error))
+        stored.map_err(|error| self.diagnose_error(error))
     }
 
-    fn begin(&self, snapshot: Snapshot) -> Result<(SnapshotId, u64), WalError> {
+    fn begin_receive(&self, snapshot: Snapshot) -> Result<(SnapshotId, u64), WalError> {
         let id = snapshot.id();
-        if let Some(held) = self.state().held_of(|known| *known == snapshot) {
+        if let Some(held) = self.state().received_bytes(|known| *known == snapshot) {
             return Ok((id, held));
         }
-        let growing = self.grow()?;
-        let arriving = Arriving { snapshot, held: 0, growing };
+        let growing = self.create_temp_file()?;
+        let arriving = IncomingSnapshot { snapshot, held: 0, growing };
         let mut state = self.state();
         if let Some(before) = state.arriving.replace(arriving) {
-            discard(self.disk(), &before.growing.file.name);
+            remove_best_effort(self.disk(), &before.growing.file.name);
         }
         if id.length == 0 {
-            self.complete_arriving(&mut state)?;
+            self.finish_receive(&mut state)?;
         }
         Ok((id, 0))
     }
 
-    fn take(
+    fn receive_chunk(
         &self,
         id: SnapshotId,
         offset: u64,
@@ -209,52 +212,52 @@ impl SnapshotStore {
         let mut state = self.state();
         let Some(arriving) = state.arriving.as_mut().filter(|it| it.snapshot.id() == id) else {
             // The snapshot is complete, or nothing is here: it was abandoned, or found no room.
-            let held = state.held_of(|known| known.id() == id);
+            let held = state.received_bytes(|known| known.id() == id);
             return Ok(Some((id, held.unwrap_or_default())));
         };
         let follows = offset == arriving.held;
         let fits = bytes.len() as u64 <= arriving.snapshot.length - arriving.held;
         let mut outcome = Ok(());
         if follows && fits {
-            outcome = arriving.growing.write(bytes).map_err(WalError::of_new_file);
+            outcome = arriving.growing.write(bytes).map_err(WalError::from_allocation);
             arriving.held = arriving.growing.length;
         }
         let is_complete = arriving.held == arriving.snapshot.length;
         if outcome.is_err()
             && let Some(arriving) = state.arriving.take()
         {
-            discard(self.disk(), &arriving.growing.file.name);
+            remove_best_effort(self.disk(), &arriving.growing.file.name);
         }
         outcome?;
         if is_complete {
-            self.complete_arriving(&mut state)?;
+            self.finish_receive(&mut state)?;
         }
-        Ok(Some((id, state.held_of(|known| known.id() == id).unwrap_or(0))))
+        Ok(Some((id, state.received_bytes(|known| known.id() == id).unwrap_or(0))))
     }
 
     /// Completes the snapshot once all bytes are here, and discards it if they do not match.
-    fn complete_arriving(&self, state: &mut State) -> Result<(), WalError> {
-        let Some(Arriving { snapshot, growing, .. }) = state.arriving.take() else {
+    fn finish_receive(&self, state: &mut State) -> Result<(), WalError> {
+        let Some(IncomingSnapshot { snapshot, growing, .. }) = state.arriving.take() else {
             return Ok(());
         };
         let name = growing.file.name.clone();
         let finished = growing.finish(snapshot.base.clone()).map_err(|error| {
-            discard(self.disk(), &name);
-            WalError::of_new_file(error)
+            remove_best_effort(self.disk(), &name);
+            WalError::from_allocation(error)
         });
         let (file, complete) = finished?;
         if complete == snapshot {
             state.arrived.push((snapshot, file));
         } else {
             tracing::warn!(snapshot = %snapshot.id(), "a snapshot arrived damaged");
-            discard(self.disk(), &file.name);
+            remove_best_effort(self.disk(), &file.name);
         }
         Ok(())
     }
 
-    fn discard_arrived(&self, state: &mut State, unwanted: impl Fn(&Snapshot) -> bool) {
+    fn discard_received(&self, state: &mut State, unwanted: impl Fn(&Snapshot) -> bool) {
         for (_, file) in state.arrived.extract_if(.., |(snapshot, _)| unwanted(snapshot)) {
-            discard(self.disk(), &file.name);
+            remove_best_effort(self.disk(), &file.name);
         }
     }
 
@@ -269,25 +272,25 @@ impl SnapshotStore {
             return Err(WalError::Refused { reason });
         };
         let (_, mut file) = state.arrived.remove(place);
-        if let Err(error) = self.keep(&mut state, &mut file, snapshot.clone()) {
+        if let Err(error) = self.commit_file(&mut state, &mut file, snapshot.clone()) {
             state.arrived.push((snapshot.clone(), file)); // It may only lack room, so keep it.
             return Err(error);
         }
         // The node will not ask for the older ones.
-        self.discard_arrived(&mut state, |other| other.index() <= snapshot.index());
+        self.discard_received(&mut state, |other| other.index() <= snapshot.index());
         Ok(())
     }
 
     /// The order is essential for safety: first the content is durable, then the name, and only
     /// then are older snapshots removed.
-    fn keep(
+    fn commit_file(
         &self,
         state: &mut State,
         file: &mut NamedFile,
         snapshot: Snapshot,
     ) -> Result<(), WalError> {
         let renamed = file.rename(self.disk(), snapshot_name(snapshot.base.position));
-        renamed.map_err(WalError::of_new_file)?;
+        renamed.map_err(WalError::from_allocation)?;
         sync_directory(self.disk())?;
         state.held.retain(|held| held.base.position != snapshot.base.position);
         state.damaged.retain(|damaged| damaged.base.position != snapshot.base.position);
@@ -298,7 +301,7 @@ impl SnapshotStore {
             let old = state.held.remove(0);
             state.certain.retain(|id| *id != old.id());
             // If it comes back after a power cut, the next start removes it.
-            discard(self.disk(), &snapshot_name(old.base.position));
+            remove_best_effort(self.disk(), &snapshot_name(old.base.position));
         }
         Ok(())
     }
@@ -318,10 +321,10 @@ impl SnapshotStore {
             Ok(()) => Ok((wanted > 0).then(|| bytes.into())),
             Err(error) if error.kind() == io::ErrorKind::InvalidData => {
                 tracing::error!(%error, "a snapshot cannot be handed on");
-                self.forget(order.snapshot);
+                self.mark_damaged(order.snapshot);
                 Ok(None)
             }
-            Err(error) => Err(DiskError::of("read", &reader.file.name)(error).into()),
+            Err(error) => Err(DiskError::context("read", &reader.file.name)(error).into()),
         }
     }
 
@@ -345,16 +348,16 @@ impl SnapshotStore {
         let file = match opened {
             Err(error) if is_older && error.kind() == io::ErrorKind::NotFound => {
                 tracing::error!(file = name, "the older snapshot is missing");
-                self.forget(id);
+                self.mark_damaged(id);
                 return Ok(None);
             }
-            opened => opened.map_err(|error| self.explain(error.into()))?,
+            opened => opened.map_err(|error| self.diagnose_error(error.into()))?,
         };
         let mut header = [0; HEADER_BYTES];
         let read = file.read_at(&mut header, 0)?;
         let Ok(salt) = decode_header(&header[..read], self.shared.directory) else {
             tracing::error!(file = file.name, "the header of a snapshot is damaged");
-            self.forget(id);
+            self.mark_damaged(id);
             return Ok(None);
         };
         Ok(Some(SnapshotReader { file, salt, length: id.length, at: 0, chunk: None }))
@@ -362,7 +365,7 @@ impl SnapshotStore {
 
     /// Makes sure that a durable snapshot replaces the log up to this index, before that part of
     /// the log is removed. Returns whether there is one.
-    pub(crate) fn ascertain(&self, index: LogIndex) -> Result<bool, WalError> {
+    pub(crate) fn ensure_snapshot_durable(&self, index: LogIndex) -> Result<bool, WalError> {
         if index == LogIndex(0) {
             return Ok(true);
         }
@@ -374,14 +377,14 @@ impl SnapshotStore {
         };
         match newest {
             Some(_) if is_certain => Ok(true),
-            Some(snapshot) => self.write_again(&snapshot),
+            Some(snapshot) => self.rewrite_snapshot(&snapshot),
             None => Ok(false),
         }
     }
 
     /// Writes a held snapshot again, and returns false if it is damaged. The log is about to rely
     /// on it, but a file of an earlier run may exist only in memory, as with the tail of the log.
-    pub(crate) fn write_again(&self, snapshot: &Snapshot) -> Result<bool, WalError> {
+    pub(crate) fn rewrite_snapshot(&self, snapshot: &Snapshot) -> Result<bool, WalError> {
         let Some(mut reader) = self.open(snapshot.id())? else { return Ok(false) };
         let mut writer = self.create(snapshot.base.clone())?;
         let mut piece = vec![0; CHUNK_BYTES];
@@ -391,10 +394,12 @@ impl SnapshotStore {
                 Ok(read) => writer.write(&piece[..read])?,
                 Err(error) if error.kind() == io::ErrorKind::InvalidData => {
                     tracing::error!(%error, "a snapshot was damaged at rest");
-                    self.forget(snapshot.id());
+                    self.mark_damaged(snapshot.id());
                     return Ok(false);
                 }
-                Err(error) => return Err(DiskError::of("read", &reader.file.name)(error).into()),
+                Err(error) => {
+                    return Err(DiskError::context("read", &reader.file.name)(error).into());
+                }
             }
         }
         Ok(writer.finish()? == *snapshot)
@@ -402,18 +407,18 @@ impl SnapshotStore {
 
     /// Marks a snapshot as damaged, and stops using it. Its file stays until another one takes its
     /// name. The next scrub reports it.
-    pub(crate) fn forget(&self, id: SnapshotId) {
+    pub(crate) fn mark_damaged(&self, id: SnapshotId) {
         let state = &mut *self.state();
         state.damaged.extend(state.held.extract_if(.., |held| held.id() == id));
     }
 
     /// A damaged snapshot that was not reported yet.
-    pub(crate) fn damaged(&self) -> Option<Snapshot> {
+    pub(crate) fn next_damaged(&self) -> Option<Snapshot> {
         self.state().damaged.first().cloned()
     }
 
-    pub(crate) fn reported(&self, id: SnapshotId) {
-        self.forget(id);
+    pub(crate) fn mark_reported(&self, id: SnapshotId) {
+        self.mark_damaged(id);
         self.state().damaged.retain(|damaged| damaged.id() != id);
     }
 
@@ -430,7 +435,7 @@ impl SnapshotStore {
         }
         let name = snapshot_name(snapshot.base.position);
         let found = NamedFile::open(self.disk(), &name)
-            .and_then(|file| check(&file, self.shared.directory, pace))
+            .and_then(|file| verify_file(&file, self.shared.directory, pace))
             .unwrap_or_else(|error| Err(error.to_string()));
         let what = match found {
             Ok(found) if found == *snapshot => return None,
@@ -446,7 +451,7 @@ const CHUNKS_BYTES_MAX: usize = 64 << 20;
 
 impl State {
     /// The bytes received of a snapshot that is arriving or waits for its install.
-    fn held_of(&self, is_it: impl Fn(&Snapshot) -> bool) -> Option<u64> {
+    fn received_bytes(&self, is_it: impl Fn(&Snapshot) -> bool) -> Option<u64> {
         let arriving = self.arriving.as_ref().filter(|arriving| is_it(&arriving.snapshot));
         let arrived = self.arrived.iter().find(|(arrived, _)| is_it(arrived));
         arriving.map(|it| it.held).or(arrived.map(|(arrived, _)| arrived.length))

@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use crate::disk::{Disk, NamedFile, discard};
+use crate::disk::{Disk, NamedFile, remove_best_effort};
 use crate::error::{DiskError, WalError};
 
 /// The size of the writes that fill a segment with zeros. Measured on Linux: after larger writes
@@ -36,17 +36,17 @@ impl SpareJob {
     /// the result: it tries again when it needs a segment. [`Wal`](crate::Wal), whose callers wait
     /// for free space, treats [`WalError::Disk`] as a failure of the log.
     pub fn run(self) -> Result<Spare, WalError> {
-        self.prepare().map_err(WalError::of_new_file)
+        self.preallocate().map_err(WalError::from_allocation)
     }
 
-    pub(crate) fn prepare(self) -> Result<Spare, DiskError> {
+    pub(crate) fn preallocate(self) -> Result<Spare, DiskError> {
         let Self { disk, number, bytes } = self;
         let name = format!("spare-{number}.tmp");
         let file = NamedFile::create(disk.as_ref(), name.clone())?;
-        match fill(&file, bytes) {
+        match zero_fill(&file, bytes) {
             Ok(()) => Ok(Spare { file, bytes }),
             Err(error) => {
-                discard(disk.as_ref(), &name);
+                remove_best_effort(disk.as_ref(), &name);
                 Err(error)
             }
         }
@@ -54,7 +54,7 @@ impl SpareJob {
 }
 
 /// Fills a new file with this many zeros, and syncs it.
-pub(crate) fn fill(file: &NamedFile, bytes: u64) -> Result<(), DiskError> {
+pub(crate) fn zero_fill(file: &NamedFile, bytes: u64) -> Result<(), DiskError> {
     let zeros = vec![0; usize::try_from(bytes).map_or(CHUNK_BYTES, |all| all.min(CHUNK_BYTES))];
     let mut offset = 0;
     while offset < bytes {

@@ -7,8 +7,8 @@ use raft_core::{
     Timestamp, Write,
 };
 
-use crate::format::batch::Outcome;
-use crate::format::header::{Repairs, SegmentHeader};
+use crate::format::batch::EndState;
+use crate::format::header::{LossRecord, SegmentHeader};
 use crate::format::record::Record;
 use steps::Steps;
 
@@ -27,7 +27,7 @@ pub(crate) struct LogState {
     terms: Steps<Term>,
     timestamps: Steps<Timestamp>,
     memberships: Steps<Membership>,
-    repairs: Repairs,
+    repairs: LossRecord,
 }
 
 impl LogState {
@@ -36,7 +36,7 @@ impl LogState {
         Self::new(header.hard_state, header.base.clone(), header.repairs)
     }
 
-    fn new(hard_state: HardState, base: LogBase, repairs: Repairs) -> Self {
+    fn new(hard_state: HardState, base: LogBase, repairs: LossRecord) -> Self {
         let (terms, timestamps, memberships) = (Steps::new(), Steps::new(), Steps::new());
         let last = base.position;
         Self { group: None, hard_state, base, last, terms, timestamps, memberships, repairs }
@@ -46,11 +46,11 @@ impl LogState {
         self.hard_state
     }
 
-    pub(crate) fn repairs(&self) -> Repairs {
+    pub(crate) fn loss_record(&self) -> LossRecord {
         self.repairs
     }
 
-    pub(crate) fn set_repairs(&mut self, repairs: Repairs) {
+    pub(crate) fn set_loss_record(&mut self, repairs: LossRecord) {
         self.repairs = repairs;
     }
 
@@ -82,7 +82,7 @@ impl LogState {
     }
 
     /// The base of a segment that continues this log.
-    pub(crate) fn end(&self) -> LogBase {
+    pub(crate) fn end_base(&self) -> LogBase {
         self.base_at(self.last())
     }
 
@@ -102,16 +102,16 @@ impl LogState {
     }
 
     /// The vote and the last entry, for the next batch.
-    pub(crate) fn outcome(&self) -> Outcome {
-        Outcome { hard_state: self.hard_state, last: self.last() }
+    pub(crate) fn end_state(&self) -> EndState {
+        EndState { hard_state: self.hard_state, last: self.last() }
     }
 
     /// Enters the segment with this header. Returns whether it continues this state.
-    pub(crate) fn enter(&mut self, header: &SegmentHeader) -> bool {
+    pub(crate) fn enter_segment(&mut self, header: &SegmentHeader) -> bool {
         // A repaired log continues in a segment with a higher incarnation.
         let later = self.repairs.incarnation <= header.repairs.incarnation;
         self.repairs = header.repairs;
-        later && self.end() == header.base && self.hard_state == header.hard_state
+        later && self.end_base() == header.base && self.hard_state == header.hard_state
     }
 
     /// Applies a write.
@@ -119,7 +119,7 @@ impl LogState {
     /// # Errors
     /// If the write breaks a rule of the log. The state is then incomplete and must not be used.
     pub(crate) fn apply_write(&mut self, write: &Write) -> Result<(), String> {
-        self.join_group(write.group())?;
+        self.check_or_set_group(write.group())?;
         if let Some(state) = write.hard_state() {
             self.set_hard_state(state)?;
         }
@@ -143,7 +143,7 @@ impl LogState {
     /// # Errors
     /// The same as for [`Self::apply_write`].
     pub(crate) fn apply_record(&mut self, group: GroupId, record: &Record) -> Result<(), String> {
-        self.join_group(group)?;
+        self.check_or_set_group(group)?;
         match record {
             Record::HardState(state) => self.set_hard_state(*state),
             Record::Truncate(from) => self.truncate(*from),
@@ -199,7 +199,7 @@ impl LogState {
     }
 
     /// Sets the group of this log, whatever it holds.
-    pub(crate) fn join(&mut self, group: GroupId) {
+    pub(crate) fn set_group(&mut self, group: GroupId) {
         self.group = Some(group);
     }
 
@@ -207,7 +207,7 @@ impl LogState {
     ///
     /// # Errors
     /// If the log belongs to another group.
-    pub(crate) fn join_group(&mut self, group: GroupId) -> Result<(), String> {
+    pub(crate) fn check_or_set_group(&mut self, group: GroupId) -> Result<(), String> {
         match self.group {
             Some(own) if own != group => Err(format!("{group} in a log of {own}")),
             _ => {
@@ -267,9 +267,9 @@ mod tests {
 
     use super::*;
 
-    fn empty() -> LogState {
+    fn empty_state() -> LogState {
         let members = Membership::new(NodeId::new(1)).unwrap();
-        LogState::new(HardState::default(), LogBase::initial(members), Repairs::default())
+        LogState::new(HardState::default(), LogBase::initial(members), LossRecord::default())
     }
 
     fn entry(term: u64, index: u64, payload: Payload) -> Entry {
@@ -283,8 +283,8 @@ mod tests {
     }
 
     #[test]
-    fn a_vote_is_given_once_per_term_and_terms_never_fall() {
-        let mut state = empty();
+    fn second_vote_in_term_or_lower_term_is_rejected() {
+        let mut state = empty_state();
         for (term, node, fine) in
             [(2, 0, true), (2, 1, true), (2, 1, true), (2, 3, false), (2, 0, false), (1, 1, false)]
         {
@@ -294,8 +294,8 @@ mod tests {
     }
 
     #[test]
-    fn entries_are_contiguous_and_terms_never_fall() {
-        let mut state = empty();
+    fn entry_with_gap_repeat_or_lower_term_is_rejected() {
+        let mut state = empty_state();
         let mut append = |term, index| {
             let write = Write::detached(None, None, vec![entry(term, index, Payload::Noop)]);
             state.apply_write(&write).is_ok()
@@ -309,10 +309,10 @@ mod tests {
     /// A header continues the log only if it has the vote, the last entry and the incarnation with
     /// which the log before it ended.
     #[test]
-    fn a_header_continues_the_log_or_not() {
-        let repairs = |life| Repairs { incarnation: Incarnation(life), ..Repairs::default() };
-        let mut state = empty();
-        state.set_repairs(repairs(2));
+    fn segment_header_must_match_preceding_log_state() {
+        let repairs = |life| LossRecord { incarnation: Incarnation(life), ..LossRecord::default() };
+        let mut state = empty_state();
+        state.set_loss_record(repairs(2));
         state.apply_write(&vote(2, 1)).unwrap();
         state.apply_write(&Write::detached(None, None, vec![entry(2, 1, Payload::Noop)])).unwrap();
         let continues = |change: fn(&mut SegmentHeader)| {
@@ -325,11 +325,11 @@ mod tests {
                 first_id: 2,
                 previous: None,
                 hard_state: state.hard_state(),
-                base: state.end(),
+                base: state.end_base(),
                 repairs: repairs(2),
             };
             change(&mut header);
-            state.clone().enter(&header)
+            state.clone().enter_segment(&header)
         };
         assert!(continues(|_| {}));
         assert!(continues(|it| it.repairs.incarnation.0 = 3), "repaired since");
@@ -341,8 +341,8 @@ mod tests {
     }
 
     #[test]
-    fn a_truncation_takes_the_memberships_with_it() {
-        let mut state = empty();
+    fn truncation_reverts_membership_changes() {
+        let mut state = empty_state();
         let two = Membership::new([1, 2].into_iter().filter_map(NodeId::new)).unwrap();
         let entries = vec![
             entry(1, 1, Payload::Noop),
@@ -350,23 +350,26 @@ mod tests {
             entry(1, 3, Payload::Noop),
         ];
         state.apply_write(&Write::detached(None, None, entries)).unwrap();
-        assert_eq!((state.end().membership, state.end().membership_index), (two, LogIndex(2)));
+        assert_eq!(
+            (state.end_base().membership, state.end_base().membership_index),
+            (two, LogIndex(2))
+        );
         for (from, fine) in [(0, false), (5, false), (4, true), (3, true)] {
             let write = Write::detached(None, Some(LogIndex(from)), Vec::new());
             assert_eq!(state.clone().apply_write(&write).is_ok(), fine, "{from}");
         }
         state.apply_write(&Write::detached(None, Some(LogIndex(2)), Vec::new())).unwrap();
-        assert_eq!(state.end().membership, empty().base.membership);
+        assert_eq!(state.end_base().membership, empty_state().base.membership);
         assert_eq!(state.last(), LogPosition::new(Term(1), LogIndex(1)));
     }
 
     proptest::proptest! {
         /// Appends, truncates and compacts, with terms and timestamps that often repeat.
         #[test]
-        fn agrees_with_a_list_of_all_entries(
+        fn log_state_matches_list_model(
             operations in proptest::collection::vec((0..6, 0..4_u64, 0..3_u64), 1..60),
         ) {
-            let mut state = empty();
+            let mut state = empty_state();
             let mut twin = vec![(LogPosition::ZERO, Timestamp(0))];
             for (kind, number, time) in operations {
                 let (last, _) = twin[twin.len() - 1];
@@ -394,8 +397,8 @@ mod tests {
     }
 
     #[test]
-    fn what_is_compacted_is_forgotten_and_a_snapshot_takes_the_place_of_all() {
-        let mut state = empty();
+    fn compaction_drops_prefix_and_reset_replaces_log() {
+        let mut state = empty_state();
         let two = Membership::new([1, 2].into_iter().filter_map(NodeId::new)).unwrap();
         let entries = vec![
             entry(1, 1, Payload::Noop),
@@ -411,16 +414,16 @@ mod tests {
         };
         assert!(state.compact(&base(1, 3)).is_err(), "another entry");
         assert!(state.compact(&base(2, 4)).is_err(), "not there yet");
-        let end = state.end();
+        let end = state.end_base();
         for index in [2, 2, 3] {
             state.compact(&base(if index == 3 { 2 } else { 1 }, index)).unwrap();
-            assert_eq!(state.end(), end);
+            assert_eq!(state.end_base(), end);
         }
         state.compact(&base(1, 2)).unwrap();
         assert_eq!(state.base(), &base(2, 3), "gone already");
         assert!(state.truncate(LogIndex(3)).is_err(), "committed");
         state.reset(&base(2, 9));
-        assert_eq!(state.end(), base(2, 9));
+        assert_eq!(state.end_base(), base(2, 9));
         assert_eq!(state.position_at(LogIndex(9)), Some(state.last()));
         assert_eq!(state.position_at(LogIndex(8)), None);
         assert_eq!(state.position_at(LogIndex(10)), None);

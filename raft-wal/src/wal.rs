@@ -11,12 +11,12 @@ use raft_core::{Entry, LogBase, Receipt, Restored, Write};
 use raft_env::sync::{lock, wait_while};
 use raft_env::thread::{self, JoinHandle};
 
+use crate::background::{BackgroundResult, BackgroundThreads};
 use crate::config::WalConfig;
 use crate::disk::Disk;
 use crate::error::{DiskError, OpenError, WalError};
 use crate::file_disk::open_directory;
 use crate::format::batch::batch_bytes;
-use crate::helpers::{Finding, Helpers};
 use crate::identity::Identity;
 use crate::log::{Log, Repair};
 use crate::recovery::{OpenedLog, RecoveryReport};
@@ -130,7 +130,7 @@ struct Shared {
 struct Queue {
     jobs: VecDeque<Job>,
     /// Results of the background threads, at most one of each.
-    findings: VecDeque<Finding>,
+    findings: VecDeque<BackgroundResult>,
     /// The writer sleeps and must be woken, which takes a system call.
     asleep: bool,
     /// No more jobs will come.
@@ -143,7 +143,7 @@ impl Queue {
     /// Removes the first compaction from the queue if it can overtake every write before it,
     /// `waiting` included. It can, because the entries that it drops are durable already, unless
     /// one of those writes replaces the log with a snapshot.
-    fn compaction_behind(&mut self, waiting: &[Write]) -> Option<LogBase> {
+    fn take_compaction_early(&mut self, waiting: &[Write]) -> Option<LogBase> {
         if waiting.iter().any(|write| write.snapshot().is_some()) {
             return None;
         }
@@ -183,7 +183,7 @@ impl Wal {
         on_completion: impl FnMut(Completion) + Send + 'static,
     ) -> Result<Opened, OpenError> {
         // Before the directory is created.
-        config.check()?;
+        config.validate()?;
         Self::open_on(open_directory(&config.dir)?, config, on_completion)
     }
 
@@ -200,8 +200,8 @@ impl Wal {
     ) -> Result<Opened, OpenError> {
         let OpenedLog { log, restored, identity, report } = Log::open(disk, &config)?;
         let timers = Timers::new(&config, raft_env::now());
-        let wal = Self::start(log, timers, &config, report.damages(), Box::new(on_completion));
-        let wal = wal.map_err(DiskError::of("start", "the threads of the log"))?;
+        let wal = Self::start(log, timers, &config, report.damage_count(), Box::new(on_completion));
+        let wal = wal.map_err(DiskError::context("start", "the threads of the log"))?;
         Ok(Opened { wal, restored, identity, report })
     }
 
@@ -216,16 +216,16 @@ impl Wal {
             queue: Mutex::default(),
             wake: Condvar::new(),
             backlog: AtomicU64::new(0),
-            room: AtomicU64::new(log.room_bytes()),
+            room: AtomicU64::new(log.free_bytes()),
             space_low: AtomicBool::new(false),
             stats: Mutex::new(WalStats { damages, repairs: damages, ..WalStats::default() }),
         });
         let snapshots = log.snapshots().clone();
         let to = Arc::clone(&shared);
-        let helpers = Helpers::start(move |finding| to.found(finding))?;
+        let helpers = BackgroundThreads::start(move |finding| to.push_background_result(finding))?;
         let writer = Writer::new(&shared, log, helpers, timers, config, on_completion);
         let name = format!("wal-{}", config.node);
-        let thread = thread::spawn(name, move || writer.live())?;
+        let thread = thread::spawn(name, move || writer.run_thread())?;
         Ok(Self { shared, snapshots, writer: Some(thread) })
     }
 
@@ -236,7 +236,7 @@ impl Wal {
         if queue.failed {
             return;
         }
-        self.shared.backlog.fetch_add(batch_bytes(Log::write_bytes(&write)), Ordering::AcqRel);
+        self.shared.backlog.fetch_add(batch_bytes(Log::record_bytes_of(&write)), Ordering::AcqRel);
         queue.jobs.push_back(Job::Write(write));
         self.shared.wake_writer(queue);
     }
@@ -246,7 +246,7 @@ impl Wal {
     ///
     /// [`Output::compacted`]: raft_core::Output
     pub fn compact(&self, base: LogBase) {
-        self.push(Job::Compact(base));
+        self.enqueue(Job::Compact(base));
     }
 
     /// Rewrites the log with these entries, which reach to the last one submitted. To replace a
@@ -264,16 +264,16 @@ impl Wal {
         entries: Vec<Entry>,
         on_rewritten: impl FnOnce(Result<(), WalError>) + Send + 'static,
     ) {
-        self.push(Job::Rewrite(entries, Box::new(on_rewritten)));
+        self.enqueue(Job::Rewrite(entries, Box::new(on_rewritten)));
     }
 
     /// Records that the node joins a cluster although it was among the initial members
     /// ([`RecoveryReport::joined`]). That is durable before any later write.
     pub fn mark_joined(&self) {
-        self.push(Job::MarkJoined);
+        self.enqueue(Job::MarkJoined);
     }
 
-    fn push(&self, job: Job) {
+    fn enqueue(&self, job: Job) {
         let mut queue = self.shared.queue();
         if !queue.failed {
             queue.jobs.push_back(job);
@@ -289,7 +289,7 @@ impl Wal {
     }
 
     /// Free space: whether the disk has enough. While it is [`Space::Low`], reject new commands.
-    /// That is too late for writes in flight: use [`Wal::room_bytes`] for those.
+    /// That is too late for writes in flight: use [`Wal::free_bytes`] for those.
     #[doc(alias("free space", "disk full"))]
     #[must_use]
     pub fn space(&self) -> Space {
@@ -305,7 +305,7 @@ impl Wal {
         self.shared.backlog.load(Ordering::Acquire)
     }
 
-    /// Free space that is preallocated: the bytes, as [`Wal::bytes_of`] counts them, that can be
+    /// Free space that is preallocated: the bytes, as [`Wal::batch_bytes_of`] counts them, that can be
     /// submitted without waiting, even if the disk is full by now. Use it for backpressure.
     ///
     /// Receipts come in the order of the writes, so a vote after commands that wait for space has
@@ -322,11 +322,11 @@ impl Wal {
 
     /// Upper bound on the encoded size of one write of these entries, with a vote and a truncation.
     /// A write larger than a segment, [`WalConfig::segment_bytes`], never fits into
-    /// [`Wal::room_bytes`].
+    /// [`Wal::free_bytes`].
     #[doc(alias = "encoded_len")]
     #[must_use]
     pub fn bytes_of(entries: &[Entry]) -> u64 {
-        Log::bytes_of(entries)
+        Log::batch_bytes_of(entries)
     }
 
     /// Counts since the log was opened.
@@ -341,10 +341,10 @@ impl Wal {
     /// # Errors
     /// If the log fails, or failed earlier.
     pub fn close(mut self) -> Result<(), WalError> {
-        self.finish()
+        self.shut_down()
     }
 
-    fn finish(&mut self) -> Result<(), WalError> {
+    fn shut_down(&mut self) -> Result<(), WalError> {
         let Some(writer) = self.writer.take() else {
             return Ok(());
         };
@@ -357,7 +357,7 @@ impl Wal {
 
 impl Drop for Wal {
     fn drop(&mut self) {
-        if let Err(error) = self.finish() {
+        if let Err(error) = self.shut_down() {
             tracing::error!(%error, "the log did not close cleanly");
         }
     }
@@ -369,7 +369,7 @@ impl Shared {
     }
 
     /// Queues a result of a background thread for the writer.
-    fn found(&self, finding: Finding) {
+    fn push_background_result(&self, finding: BackgroundResult) {
         let mut queue = self.queue();
         queue.findings.push_back(finding);
         self.wake_writer(queue);

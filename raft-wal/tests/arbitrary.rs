@@ -20,14 +20,14 @@ use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 
 use allocation_counter::measure;
 use arbitrary::forge::{Identity, Segment, Snapshot};
-use arbitrary::interpreter::{BASES, interpret};
-use arbitrary::verdict::{Verdict, contents, judge, open};
+use arbitrary::interpreter::{BASES, build_directory};
+use arbitrary::verdict::{Verdict, check_open_result, contents, open};
 use proptest::prelude::*;
 use raft_wal::OpenError;
 use raft_wal::sim::{Damage, SimDisk};
 
 /// The number of directories: `DIRECTORIES=n`.
-fn cases() -> u32 {
+fn case_count() -> u32 {
     let Ok(cases) = std::env::var("DIRECTORIES") else { return 2_000 };
     cases.parse().unwrap_or_else(|_| panic!("DIRECTORIES={cases} is not a number"))
 }
@@ -37,8 +37,8 @@ const MEMORY_PER_BYTE: u64 = 8;
 /// The most memory besides: for a segment to write, and for buffers.
 const MEMORY_BESIDES: u64 = 1 << 20;
 
-fn check(input: &[u8]) -> Verdict {
-    let directory = interpret(input);
+fn check_input(input: &[u8]) -> Verdict {
+    let directory = build_directory(input);
     let before = contents(&directory.disk);
     let bytes: u64 = before.values().map(|content| content.len() as u64).sum();
     let mut outcome = None;
@@ -48,7 +48,7 @@ fn check(input: &[u8]) -> Verdict {
     let outcome = outcome.unwrap().unwrap_or_else(|panic| resume_unwind(panic));
     let limit = MEMORY_PER_BYTE * bytes + MEMORY_BESIDES;
     assert!(memory.bytes_max <= limit, "{memory:?} for {bytes} bytes of files");
-    let verdict = judge(&directory, outcome);
+    let verdict = check_open_result(&directory, outcome);
     if verdict == Verdict::Refused {
         let changed = |(name, content)| before.get(name) != Some(content);
         let after = contents(&directory.disk);
@@ -59,32 +59,32 @@ fn check(input: &[u8]) -> Verdict {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(cases()))]
+    #![proptest_config(ProptestConfig::with_cases(case_count()))]
 
     #[test]
-    fn whatever_is_in_a_directory_is_refused_untouched_or_goes_on(
+    fn arbitrary_directory_is_rejected_unchanged_or_usable(
         input in prop::collection::vec(any::<u8>(), 2..90),
     ) {
-        check(&input);
+        check_input(&input);
     }
 }
 
 /// Without this variety the test above would prove little.
 #[test]
-fn arbitrary_directories_are_of_all_kinds() {
+fn generated_directories_cover_all_verdicts() {
     let mut random = support::Random(1);
     let mut verdicts = BTreeMap::new();
     for _ in 0..600 {
         let length = random.below(40);
         let input: Vec<u8> = (0..length).map(|_| random.next() as u8).collect();
-        *verdicts.entry(check(&input)).or_insert(0) += 1;
+        *verdicts.entry(check_input(&input)).or_insert(0) += 1;
     }
     assert!(verdicts.len() == 3 && verdicts.values().all(|count| *count > 60), "{verdicts:?}");
 }
 
 /// Otherwise no forged file would pass the checksums.
 #[test]
-fn what_is_taken_apart_and_put_together_is_what_the_log_wrote() {
+fn independent_codec_round_trips_wal_files() {
     let (mut segments, mut snapshots) = (0, 0);
     let whole = |name: &String| !name.ends_with(".broken") && !name.ends_with(".tmp");
     for disk in BASES.iter() {
@@ -106,7 +106,7 @@ fn what_is_taken_apart_and_put_together_is_what_the_log_wrote() {
 }
 
 /// Checks that this directory is refused and not changed.
-fn refused(disk: &SimDisk, what: &str) {
+fn assert_rejected(disk: &SimDisk, what: &str) {
     let before = contents(disk);
     let error = open(disk, &support::config()).err().unwrap_or_else(|| panic!("{what} was opened"));
     assert!(error.is_safety_refusal(), "{what}: {error}");
@@ -114,84 +114,84 @@ fn refused(disk: &SimDisk, what: &str) {
 }
 
 /// A log whose beginning was replaced by a snapshot.
-fn with_snapshots() -> SimDisk {
+fn disk_with_snapshots() -> SimDisk {
     let has_snapshot = |disk: &&SimDisk| disk.names().iter().any(|it| it.starts_with("snapshot-"));
     BASES.iter().find(has_snapshot).unwrap().fork(1)
 }
 
 /// Marks the directory as one whose log was never opened completely.
-fn make_fresh(disk: &SimDisk) {
+fn mark_never_opened(disk: &SimDisk) {
     let mut identity = Identity::parse(&disk.read("IDENTITY").unwrap()).unwrap();
-    identity.copies.iter_mut().for_each(|copy| copy.lie(40, &[1]));
+    identity.copies.iter_mut().for_each(|copy| copy.override_at(40, &[1]));
     disk.put("IDENTITY", identity.encode());
 }
 
 #[test]
-fn a_damaged_name_is_not_mended_in_a_directory_that_is_refused() {
+fn rejected_directory_keeps_damaged_identity_unrepaired() {
     let disk = SimDisk::new(1);
     support::open(&disk).unwrap();
-    make_fresh(&disk);
+    mark_never_opened(&disk);
     disk.damage("IDENTITY", &Damage::FlipBit { at: 5000, bit: 1 });
     disk.put("segment-something", vec![1]);
-    refused(&disk, "a stray segment");
+    assert_rejected(&disk, "a stray segment");
     disk.take("segment-something");
     let segment = disk.names().into_iter().find(|name| name.starts_with("segment-")).unwrap();
     disk.put(&segment, vec![1; 20_000]);
-    refused(&disk, "nothing but a damaged segment");
+    assert_rejected(&disk, "nothing but a damaged segment");
 }
 
 #[test]
-fn snapshots_alone_are_no_new_directory() {
-    let disk = with_snapshots();
+fn directory_with_only_snapshots_is_rejected() {
+    let disk = disk_with_snapshots();
     let segments = disk.names().into_iter().filter(|name| name.starts_with("segment-"));
     segments.for_each(|name| assert!(disk.take(&name)));
-    refused(&disk, "an established directory");
-    make_fresh(&disk);
-    refused(&disk, "one that is named, but not more");
+    assert_rejected(&disk, "an established directory");
+    mark_never_opened(&disk);
+    assert_rejected(&disk, "one that is named, but not more");
     disk.take("IDENTITY");
-    refused(&disk, "one without a name");
+    assert_rejected(&disk, "one without a name");
 }
 
 /// Segments are numbered one by one from 1, so these numbers are impossible; and the next segment
 /// needs a number.
 #[test]
-fn numbers_that_no_log_reaches_are_refused() {
+fn out_of_range_segment_ids_are_rejected() {
     for id in [0, u64::MAX, u64::MAX - 1, 1 << 63] {
         let disk = SimDisk::new(1);
         support::open(&disk).unwrap();
         let stray = disk.fork(1);
         stray.put(&format!("segment-{:020}-{id:020}", 0), vec![0; 100]);
-        refused(&stray, &format!("a stray segment {id}"));
+        assert_rejected(&stray, &format!("a stray segment {id}"));
         let name = disk.names().into_iter().find(|name| name.starts_with("segment-")).unwrap();
         let mut segment = Segment::parse(&disk.read(&name).unwrap()).unwrap();
-        segment.header.lie(48, &id.to_le_bytes());
+        segment.header.override_at(48, &id.to_le_bytes());
         disk.take(&name);
         disk.put(&format!("segment-{:020}-{id:020}", 0), segment.encode());
-        refused(&disk, &format!("segment {id}"));
+        assert_rejected(&disk, &format!("segment {id}"));
     }
 }
 
 /// An error names another version, whichever copy has it. Two valid copies that differ are refused.
 #[test]
-fn other_versions_and_contradictions_are_refused_by_name() {
-    let disk = with_snapshots();
+fn unknown_version_or_conflicting_copies_are_rejected() {
+    let disk = disk_with_snapshots();
     let (first, second) = ([true, false], [false, true]);
     for [one, two] in [first, second, [true, true]] {
         let identity = |at: usize, lie: &[u8]| {
             let disk = disk.fork(1);
             let mut identity = Identity::parse(&disk.read("IDENTITY").unwrap()).unwrap();
             for (copy, _) in identity.copies.iter_mut().zip([one, two]).filter(|(_, lies)| *lies) {
-                copy.lie(at, lie);
+                copy.override_at(at, lie);
             }
             disk.put("IDENTITY", identity.encode());
             disk
         };
         let other = identity(8, &[7]);
-        refused(&other, "another version");
+        assert_rejected(&other, "another version");
         let error = open(&other, &support::config()).err().unwrap();
         assert!(matches!(error, OpenError::UnsupportedVersion { found: 7, .. }), "{error}");
         if one != two {
-            refused(&identity(16, &[7, 7]), "two incarnations");
+            assert_rejected(&identity(16, &[7, 7]), "two incarnations");
         }
         // An unknown stage counts as damage.
         let outcome = open(&identity(40, &[9]), &support::config());
@@ -201,7 +201,7 @@ fn other_versions_and_contradictions_are_refused_by_name() {
     names.retain(|name| name.starts_with("segment-"));
     for name in names {
         let mut segment = Segment::parse(&disk.read(&name).unwrap()).unwrap();
-        segment.header.lie(8, &[7]);
+        segment.header.override_at(8, &[7]);
         let bytes = segment.encode();
         for damaged in [false, true] {
             let copy = disk.fork(1);
@@ -214,7 +214,7 @@ fn other_versions_and_contradictions_are_refused_by_name() {
     }
     let name = disk.names().into_iter().find(|name| name.starts_with("snapshot-")).unwrap();
     let mut snapshot = Snapshot::parse(&disk.read(&name).unwrap()).unwrap();
-    snapshot.header.lie(8, &[7]);
+    snapshot.header.override_at(8, &[7]);
     disk.put(&name, snapshot.encode());
     let report = open(&disk, &support::config()).map(|opened| opened.report);
     assert!(report.is_err() || report.unwrap().snapshots_damaged == 1);
@@ -223,12 +223,12 @@ fn other_versions_and_contradictions_are_refused_by_name() {
 /// An intact snapshot may be neither in the log nor replace it, because a newer one is damaged. It
 /// must not replace the log at the next start either, when the damaged one is gone.
 #[test]
-fn a_snapshot_that_was_passed_over_stays_so() {
-    let disk = with_snapshots();
+fn skipped_snapshot_stays_unused_after_restart() {
+    let disk = disk_with_snapshots();
     let name = disk.names().into_iter().find(|name| name.starts_with("snapshot-")).unwrap();
     let mut snapshot = Snapshot::parse(&disk.read(&name).unwrap()).unwrap();
     let (term, _) = snapshot.position();
-    snapshot.footer.lie(16, &5000_u64.to_le_bytes());
+    snapshot.footer.override_at(16, &5000_u64.to_le_bytes());
     disk.put(&format!("snapshot-{term:020}-{:020}", 5000), snapshot.encode());
     disk.put(&format!("snapshot-{term:020}-{:020}", 6000), vec![0; 100]);
     let opened = open(&disk, &support::config()).unwrap();
@@ -241,23 +241,23 @@ fn a_snapshot_that_was_passed_over_stays_so() {
 
 /// A batch has its outcome twice, and its records must agree with it.
 #[test]
-fn a_batch_that_contradicts_its_own_records_is_refused() {
+fn batch_header_contradicting_records_is_rejected() {
     let disk = BASES[3].fork(1);
     let name = disk.names().into_iter().rfind(|name| name.starts_with("segment-")).unwrap();
     let mut segment = Segment::parse(&disk.read(&name).unwrap()).unwrap();
     let last = segment.batches.iter_mut().rfind(|batch| !batch.records.is_empty()).unwrap();
-    last.header.lie(56, &77_u64.to_le_bytes());
+    last.header.override_at(56, &77_u64.to_le_bytes());
     disk.put(&name, segment.encode());
-    refused(&disk, "another term than the records say");
+    assert_rejected(&disk, "another term than the records say");
 }
 
 /// The header of a segment has the vote and the last entry of the log before it.
 #[test]
-fn a_header_that_contradicts_the_log_before_it_is_damage() {
+fn header_contradicting_previous_segment_is_corruption() {
     const VOTED_FOR: usize = 88;
     const BASE_TERM: usize = 104;
     const BASE_TIMESTAMP: usize = 112;
-    let (disk, log) = support::history::log_of(30);
+    let (disk, log) = support::history::log_with_entries(30);
     log.close().unwrap();
     disk.restart();
     let names = support::history::segments(&disk);
@@ -265,7 +265,7 @@ fn a_header_that_contradicts_the_log_before_it_is_damage() {
     for lie in [None, Some((VOTED_FOR, 3)), Some((BASE_TERM, 1)), Some((BASE_TIMESTAMP, 1_u64))] {
         let mut segments: Vec<Segment> = names.iter().map(content).collect();
         if let Some((at, value)) = lie {
-            segments[2].header.lie(at, &value.to_le_bytes());
+            segments[2].header.override_at(at, &value.to_le_bytes());
         }
         arbitrary::forge::relink(&mut segments);
         let copy = disk.fork(1);
@@ -284,10 +284,10 @@ fn a_header_that_contradicts_the_log_before_it_is_damage() {
 
 /// Tests impossible segment numbers with valid checksums.
 #[test]
-fn a_header_with_impossible_numbers_is_none() {
+fn header_with_impossible_segment_ids_is_corruption() {
     const FIRST_ID: usize = 56;
     const PREVIOUS_ID: usize = 64;
-    let (disk, log) = support::history::log_of(30);
+    let (disk, log) = support::history::log_with_entries(30);
     log.close().unwrap();
     disk.restart();
     let name = &support::history::segments(&disk)[2];
@@ -295,10 +295,10 @@ fn a_header_with_impossible_numbers_is_none() {
     // The number 0, a number after its own, and a previous segment that is not before it.
     for (at, value) in [(FIRST_ID, 0), (FIRST_ID, id + 1), (PREVIOUS_ID, id)] {
         let mut segment = Segment::parse(&disk.read(name).unwrap()).unwrap();
-        segment.header.lie(at, &value.to_le_bytes());
+        segment.header.override_at(at, &value.to_le_bytes());
         let copy = disk.fork(1);
         copy.put(name, segment.encode());
-        let inspector = support::life::inspector(&copy);
+        let inspector = support::workload::inspector(&copy);
         let mut found = inspector.segments().unwrap().map(|content| content.unwrap().summary);
         let found = found.find(|summary| summary.name == *name).unwrap();
         assert_eq!((found.header_copies, found.damage.is_some()), (0, true), "{at}: {value}");
@@ -307,8 +307,8 @@ fn a_header_with_impossible_numbers_is_none() {
 
 /// A seal is written when everything before it is durable, so it is alone in its batch.
 #[test]
-fn a_seal_among_other_records_is_damage() {
-    let (disk, log) = support::history::log_of(30);
+fn seal_among_other_records_is_corruption() {
+    let (disk, log) = support::history::log_with_entries(30);
     log.close().unwrap();
     disk.restart();
     let name = &support::history::segments(&disk)[0];
@@ -322,7 +322,7 @@ fn a_seal_among_other_records_is_damage() {
             _ => segment.batches.push(seal),
         }
         disk.put(name, segment.encode());
-        let inspector = support::life::inspector(&disk);
+        let inspector = support::workload::inspector(&disk);
         let found = inspector.segments().unwrap().next().unwrap().unwrap().summary;
         assert_eq!((&found.name, found.sealed_for.is_some()), (name, alone));
         let damage = found.damage.map(|damage| damage.what);
@@ -333,8 +333,8 @@ fn a_seal_among_other_records_is_damage() {
 
 /// A record compacts the log up to its current base, but names other members there.
 #[test]
-fn a_compaction_of_nothing_changes_nothing() {
-    check(&[
+fn compaction_record_at_current_base_is_noop() {
+    check_input(&[
         248, 0, 50, 2, 44, 80, 0, 172, 2, 77, 184, 29, 0, 10, 90, 0, 0, 140, 50, 92, 0, 204, 0, 44,
         1, 0, 0, 104, 0, 0, 11, 0, 0, 55, 0, 0, 24, 0, 0, 10, 134, 0, 42, 201, 0,
     ]);
@@ -342,8 +342,8 @@ fn a_compaction_of_nothing_changes_nothing() {
 
 /// A record compacts the log up to an entry, but names other members there than the log has.
 #[test]
-fn a_compaction_changes_no_members() {
-    check(&[
+fn compaction_record_does_not_change_membership() {
+    check_input(&[
         50, 0, 198, 92, 0, 29, 1, 1, 0, 72, 234, 18, 101, 0, 92, 6, 0, 145, 2, 0, 0, 0, 0, 0, 0,
         93, 49, 30, 0, 0, 0, 0, 0, 0, 198, 106, 0, 185, 0, 0, 0, 0, 8, 0, 0, 92, 219, 0, 0, 133,
         12, 12, 212, 174, 131, 0, 94, 58, 0,

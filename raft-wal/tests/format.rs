@@ -19,7 +19,7 @@ use raft_core::{
 };
 use raft_wal::FORMAT_VERSION;
 use raft_wal::sim::SimDisk;
-use support::history::{install, receive, vote};
+use support::history::{install_snapshot, receive_snapshot, vote};
 use support::snapshots::{base, content, snapshot};
 use support::{command, node, open};
 use xxhash_rust::xxh3::xxh3_128;
@@ -33,28 +33,28 @@ fn entry(index: u64, payload: Payload) -> Entry {
     Entry { index: LogIndex(index), term: Term(1), timestamp: Timestamp(1000 + index), payload }
 }
 
-fn learner_joins() -> Membership {
+fn membership_with_learner() -> Membership {
     Membership::from_parts(vec![node(1), node(2), node(3)], Vec::new(), vec![node(4)]).unwrap()
 }
 
 /// The same membership with the additions of version 3: two directories, and the name of the
 /// cluster.
-fn named() -> Membership {
+fn membership_with_directory_ids() -> Membership {
     let [one, four] =
         [1, 4].map(|number| (node(number), DirectoryId::new(u128::from(number) << 90)));
     let known = [one, four].map(|(id, directory)| (id, directory.unwrap()));
-    learner_joins().named(one.1, known)
+    membership_with_learner().named(one.1, known)
 }
 
 /// A log with votes, entries of each kind, a truncation, a seal, a snapshot, a compaction and a
 /// mark.
-fn grown() -> SimDisk {
+fn disk_with_all_record_kinds() -> SimDisk {
     let disk = SimDisk::new(2);
     let mut log = open(&disk).unwrap().log;
     let first = vec![
         entry(1, Payload::Noop),
         entry(2, Payload::Command("ten to alice".into())),
-        entry(3, Payload::Membership(named())),
+        entry(3, Payload::Membership(membership_with_directory_ids())),
         entry(4, Payload::Command("lost".into())),
     ];
     let cut = Some(LogIndex(4));
@@ -68,7 +68,11 @@ fn grown() -> SimDisk {
     write(Write::detached(None, None, vec![command(6, 2, 1_500)]));
     write(Write::detached(None, None, vec![command(7, 2, 3_000)]));
     let base = base(&[1, 2, 3], 5);
-    let base = LogBase { membership: named(), membership_index: LogIndex(3), ..base };
+    let base = LogBase {
+        membership: membership_with_directory_ids(),
+        membership_index: LogIndex(3),
+        ..base
+    };
     let mut writer = log.snapshots().create(base.clone()).unwrap();
     writer.write(&content(5)).unwrap();
     writer.finish().unwrap();
@@ -79,12 +83,12 @@ fn grown() -> SimDisk {
 }
 
 /// A log that begins with a snapshot from another node, without a mark.
-fn installed() -> SimDisk {
+fn disk_with_installed_snapshot() -> SimDisk {
     let disk = SimDisk::new(3);
     let mut log = open(&disk).unwrap().log;
     log.append(&[Write::detached(Some(vote(1)), None, vec![entry(1, Payload::Noop)])]).unwrap();
-    receive(log.snapshots(), &snapshot(7));
-    install(&mut log, &snapshot(7));
+    receive_snapshot(log.snapshots(), &snapshot(7));
+    install_snapshot(&mut log, &snapshot(7));
     log.append(&[Write::detached(None, None, vec![command(8, 2, 5)])]).unwrap();
     log.sync().unwrap();
     disk.restart();
@@ -92,7 +96,7 @@ fn installed() -> SimDisk {
 }
 
 /// Prints the names and lengths of all files, and their nonzero rows.
-fn told(disk: &SimDisk) -> String {
+fn hex_dump(disk: &SimDisk) -> String {
     let mut text = String::new();
     for name in disk.names() {
         let bytes = disk.read(&name).unwrap();
@@ -106,7 +110,7 @@ fn told(disk: &SimDisk) -> String {
     text
 }
 
-fn put_back(text: &str) -> SimDisk {
+fn parse_hex_dump(text: &str) -> SimDisk {
     let mut files: BTreeMap<&str, Vec<u8>> = BTreeMap::new();
     let mut name = "";
     for line in text.lines() {
@@ -125,20 +129,28 @@ fn put_back(text: &str) -> SimDisk {
     disk
 }
 
-fn all_told() -> String {
-    format!("grown\n{}installed\n{}", told(&grown()), told(&installed()))
+fn hex_dump_all() -> String {
+    format!(
+        "grown\n{}installed\n{}",
+        hex_dump(&disk_with_all_record_kinds()),
+        hex_dump(&disk_with_installed_snapshot())
+    )
 }
 
 /// The directory with this name in the pinned file.
-fn pinned(version: &str, name: &str) -> SimDisk {
+fn golden_disk(version: &str, name: &str) -> SimDisk {
     let (grown, installed) = version.split_once("installed\n").unwrap();
-    put_back(if name == "installed" { installed } else { grown.strip_prefix("grown\n").unwrap() })
+    parse_hex_dump(if name == "installed" {
+        installed
+    } else {
+        grown.strip_prefix("grown\n").unwrap()
+    })
 }
 
 #[test]
-fn what_this_program_writes_is_version_3_byte_for_byte() {
+fn written_bytes_match_version_3_golden_file() {
     assert_eq!(FORMAT_VERSION, 3, "a new version needs a file of its own");
-    let told = all_told();
+    let told = hex_dump_all();
     if std::env::var_os("PRINT_FORMAT").is_some() {
         println!("{told}");
     }
@@ -148,11 +160,11 @@ fn what_this_program_writes_is_version_3_byte_for_byte() {
 
 #[test]
 fn directories_of_versions_2_and_3_are_read() {
-    is_read(VERSION_2, learner_joins());
-    is_read(VERSION_3, named());
+    assert_version_readable(VERSION_2, membership_with_learner());
+    assert_version_readable(VERSION_3, membership_with_directory_ids());
 }
 
-fn is_read(version: &str, membership: Membership) {
+fn assert_version_readable(version: &str, membership: Membership) {
     let base_of_7 = base(&[1, 2, 3], 7);
     let base = LogBase { membership, membership_index: LogIndex(3), ..base(&[1, 2, 3], 5) };
     let digest = xxh3_128(&content(5));
@@ -169,7 +181,7 @@ fn is_read(version: &str, membership: Membership) {
     let grown = (restored(base, entries, cut), content(5), 2);
     let installed = (restored(base_of_7, vec![command(8, 2, 5)], snapshot(7)), content(7), 1);
     for (name, (restored, content, segments)) in [("grown", grown), ("installed", installed)] {
-        let disk = pinned(version, name);
+        let disk = golden_disk(version, name);
         let opened = open(&disk).unwrap();
         assert_eq!(opened.restored, restored, "{name}");
         assert_eq!((opened.report.damage, opened.report.limping), (None, false));

@@ -47,8 +47,8 @@ fn main() -> ExitCode {
     {
         return child::run(rest);
     }
-    let no_loop = loop_device::missing();
-    let no_strace = strace::missing();
+    let no_loop = loop_device::skip_reason();
+    let no_strace = strace::skip_reason();
     if no_loop.is_none() && std::env::var_os(IN_NAMESPACE).is_none() {
         // A mount in its own namespace disappears with the last process in it, however that ends.
         // This call returns only on failure.
@@ -63,7 +63,11 @@ fn main() -> ExitCode {
         trial("entries_wait_on_a_full_disk_and_votes_do_not", &no_loop, full_disk::run),
         trial("a_failed_sync_ends_the_log", &no_strace, sync_errors::run),
         trial("no_acknowledgement_before_its_sync", &no_strace, acknowledgements::run),
-        trial("an_early_acknowledgement_is_noticed", &None, acknowledgements::is_noticed),
+        trial(
+            "an_early_acknowledgement_is_noticed",
+            &None,
+            acknowledgements::checker_detects_faults,
+        ),
     ];
     // Run one test at a time, because they measure real time on real disks.
     let arguments = Arguments { test_threads: Some(1), ..Arguments::from_args() };
@@ -83,7 +87,7 @@ fn trial(name: &'static str, missing: &Option<String>, test: fn()) -> Trial {
 }
 
 /// A new directory for the images and traces of one test. It stays if the test fails.
-fn scratch(name: &str) -> PathBuf {
+fn scratch_dir(name: &str) -> PathBuf {
     let dir = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join("real_disk").join(name);
     // An earlier run may have been killed.
     let _ = std::fs::remove_dir_all(&dir);

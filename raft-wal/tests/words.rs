@@ -11,24 +11,24 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use raft_core::Write;
 use raft_wal::sim::{Damage, SimDisk};
 use raft_wal::{Log, WalConfig};
-use support::history::{HEADERS, append, cast, cut, log_of, segments};
-use support::{command, config, members, with};
+use support::history::{HEADERS, append, log_with_entries, persist_vote, segments, take_snapshot};
+use support::{command, config, configure, members};
 use tracing::field::{Field, Visit};
 use tracing::span::{Attributes, Id, Record};
 use tracing::{Event, Metadata, Subscriber};
 
 /// A lock for every test. `tracing` caches for the whole process whether any subscriber wants an
 /// event, and may ask a thread without one while another thread installs its own.
-fn alone() -> MutexGuard<'static, ()> {
+fn lock_tracing() -> MutexGuard<'static, ()> {
     static ALONE: Mutex<()> = Mutex::new(());
     ALONE.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Records the events of the thread whose default subscriber it is.
 #[derive(Clone, Default)]
-struct Scribe(Arc<Mutex<Vec<String>>>);
+struct LogCapture(Arc<Mutex<Vec<String>>>);
 
-impl Subscriber for Scribe {
+impl Subscriber for LogCapture {
     fn enabled(&self, _: &Metadata<'_>) -> bool {
         true
     }
@@ -69,8 +69,8 @@ impl Visit for Line {
 }
 
 /// The messages while the directory is opened.
-fn said_by(disk: &SimDisk, config: &WalConfig) -> Vec<String> {
-    let scribe = Scribe::default();
+fn logs_with_config(disk: &SimDisk, config: &WalConfig) -> Vec<String> {
+    let scribe = LogCapture::default();
     tracing::subscriber::with_default(scribe.clone(), || {
         Log::open(Arc::new(disk.for_this_life()), config).unwrap()
     });
@@ -78,18 +78,18 @@ fn said_by(disk: &SimDisk, config: &WalConfig) -> Vec<String> {
     std::mem::take(&mut scribe.0.lock().unwrap())
 }
 
-fn said(disk: &SimDisk) -> Vec<String> {
-    said_by(disk, &config())
+fn logs_on_open(disk: &SimDisk) -> Vec<String> {
+    logs_with_config(disk, &config())
 }
 
 const OPENED: &str = "INFO opened the log, dir=simulated";
 
-fn flip(disk: &SimDisk, name: &str, at: u64) {
+fn flip_bit(disk: &SimDisk, name: &str, at: u64) {
     assert!(disk.damage(name, &Damage::FlipBit { at, bit: 1 }), "{name} at {at}");
 }
 
-fn closed(entries: u64) -> (SimDisk, Vec<String>) {
-    let (disk, log) = log_of(entries);
+fn closed_log(entries: u64) -> (SimDisk, Vec<String>) {
+    let (disk, log) = log_with_entries(entries);
     log.close().unwrap();
     disk.restart();
     let names = segments(&disk);
@@ -97,17 +97,17 @@ fn closed(entries: u64) -> (SimDisk, Vec<String>) {
 }
 
 #[test]
-fn of_a_whole_log_nothing_more_is_said() {
-    let _alone = alone();
+fn intact_log_opens_without_warnings() {
+    let _alone = lock_tracing();
     let disk = SimDisk::new(1);
-    assert_eq!(said(&disk), [OPENED]);
-    assert_eq!(said(&disk), [OPENED]);
+    assert_eq!(logs_on_open(&disk), [OPENED]);
+    assert_eq!(logs_on_open(&disk), [OPENED]);
 }
 
 #[test]
-fn what_is_torn_or_was_mended_is_a_warning() {
-    let _alone = alone();
-    let (disk, mut log) = log_of(1);
+fn torn_write_or_repaired_copy_logs_warning() {
+    let _alone = lock_tracing();
+    let (disk, mut log) = log_with_entries(1);
     log.append(&[Write::detached(None, None, vec![command(2, 2, 600)])]).unwrap();
     let cut = disk.power_cuts(100, 1).find(|cut| {
         let used = cut.disk.read(&segments(&cut.disk)[0]).unwrap();
@@ -115,43 +115,43 @@ fn what_is_torn_or_was_mended_is_a_warning() {
         used[at..at + 512] == [0; 512] && used[at + 512..] != vec![0; used.len() - at - 512][..]
     });
     let torn = "WARN dropped a torn write, never acknowledged, bytes=1024";
-    assert_eq!(said(&cut.unwrap().disk), [OPENED, torn]);
+    assert_eq!(logs_on_open(&cut.unwrap().disk), [OPENED, torn]);
 
-    let (disk, names) = closed(10);
-    flip(&disk, &names[1], 100);
+    let (disk, names) = closed_log(10);
+    flip_bit(&disk, &names[1], 100);
     let one = "WARN one of the two copies of the header of a segment was damaged, segments=1";
-    assert_eq!(said(&disk), [OPENED, one]);
-    flip(&disk, "IDENTITY", 20);
+    assert_eq!(logs_on_open(&disk), [OPENED, one]);
+    flip_bit(&disk, "IDENTITY", 20);
     let identity = "WARN one of the two copies of IDENTITY was damaged, and was written again";
-    assert_eq!(said(&disk), [OPENED, identity, one]);
-    assert_eq!(said(&disk), [OPENED, one], "the identity was written again");
+    assert_eq!(logs_on_open(&disk), [OPENED, identity, one]);
+    assert_eq!(logs_on_open(&disk), [OPENED, one], "the identity was written again");
 }
 
 #[test]
-fn damage_is_an_error_and_says_whether_the_node_has_to_be_careful() {
-    let _alone = alone();
-    let (disk, names) = closed(30);
-    flip(&disk, &names[4], HEADERS + 700);
+fn corruption_logs_error_with_voting_restriction() {
+    let _alone = lock_tracing();
+    let (disk, names) = closed_log(30);
+    flip_bit(&disk, &names[4], HEADERS + 700);
     let place = format!("damage={} at offset {HEADERS}: ", names[4]);
-    let told = said(&disk);
+    let told = logs_on_open(&disk);
     assert_eq!(told.len(), 2, "{told:?}");
     let careful = "ERROR the log was damaged: this node's vote is restricted, and it can't lead, \
         until a leader has sent the lost entries, ";
     assert!(told[1].starts_with(&format!("{careful}{place}")), "{told:?}");
     assert!(told[1].ends_with("lost=30@2"), "{told:?}");
     // It was reported, and is not reported again.
-    assert_eq!(said(&disk), [OPENED]);
+    assert_eq!(logs_on_open(&disk), [OPENED]);
 
     // After a snapshot, damage loses nothing, whatever was lost before.
     let config = config();
     let mut log = Log::open(Arc::new(disk.for_this_life()), &config).unwrap().log;
     append(&mut log, 2, 13..=16);
-    cut(&log, 16);
+    take_snapshot(&log, 16);
     log.close().unwrap();
     disk.restart();
     let last = segments(&disk).pop().unwrap();
-    flip(&disk, &last, HEADERS + 700);
-    let told = said(&disk);
+    flip_bit(&disk, &last, HEADERS + 700);
+    let told = logs_on_open(&disk);
     assert_eq!(told.len(), 2, "{told:?}");
     let put_right = "ERROR the log was damaged, and has been repaired, ";
     assert!(told[1].starts_with(&format!("{put_right}damage={last}")), "{told:?}");
@@ -159,21 +159,21 @@ fn damage_is_an_error_and_says_whether_the_node_has_to_be_careful() {
 
 /// A node that is the only voter and accepts a loss has no promises to other nodes.
 #[test]
-fn an_accepted_loss_is_an_error_too() {
-    let _alone = alone();
+fn accepted_data_loss_logs_error() {
+    let _alone = lock_tracing();
     let disk = SimDisk::new(1);
-    let config = with(config(), |it| {
+    let config = configure(config(), |it| {
         it.membership = members(&[1]);
         it.accept_data_loss = true;
     });
     let mut log = Log::open(Arc::new(disk.for_this_life()), &config).unwrap().log;
-    cast(&mut log, 2);
+    persist_vote(&mut log, 2);
     append(&mut log, 2, 1..=2);
     log.close().unwrap();
     disk.restart();
     let name = segments(&disk)[0].clone();
-    flip(&disk, &name, HEADERS + 1024 + 200);
-    let told = said_by(&disk, &config);
+    flip_bit(&disk, &name, HEADERS + 1024 + 200);
+    let told = logs_with_config(&disk, &config);
     assert_eq!(told.len(), 2, "{told:?}");
     let put_right = format!(
         "ERROR the log was damaged, and has been repaired, damage={name} at \

@@ -57,17 +57,17 @@ pub enum Command {
     Ended(Id, Vec<Id>),
     /// `deliver [from=ID] [to=ID] [skip=N] [n=N]`: messages in the network arrive, oldest first.
     /// The messages that they cause stay in the network.
-    Deliver(#[arg(key, many, optional)] Which),
+    Deliver(#[arg(key, many, optional)] MessageFilter),
     /// `drop ...`: like `deliver`, but the messages are lost.
-    Drop(#[arg(key, many, optional)] Which),
+    Drop(#[arg(key, many, optional)] MessageFilter),
     /// `duplicate ...`: adds a copy of each message to the network.
-    Duplicate(#[arg(key, many, optional)] Which),
+    Duplicate(#[arg(key, many, optional)] MessageFilter),
     /// `delay ...`: holds messages back until `release`.
-    Delay(#[arg(key, many, optional)] Which),
+    Delay(#[arg(key, many, optional)] MessageFilter),
     /// `release`: returns delayed messages to the network.
     Release,
     /// `garble ...`: corrupts a byte in the chunks of snapshots among the messages.
-    Garble(#[arg(key, many, optional)] Which),
+    Garble(#[arg(key, many, optional)] MessageFilter),
     /// `stabilize`: messages arrive until none is left.
     Stabilize,
     /// `partition ID...`: messages between these nodes and the others are lost from now on.
@@ -175,7 +175,7 @@ impl FromStr for Members {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        notation::membership(&format!("{{{text}}}")).map(Self)
+        notation::parse_membership(&format!("{{{text}}}")).map(Self)
     }
 }
 
@@ -216,7 +216,7 @@ impl FromStr for Milliseconds {
 }
 
 /// A selection of messages in the network: `from=ID`, `to=ID`, `skip=N`, `n=N`.
-type Which = BTreeMap<String, u64>;
+type MessageFilter = BTreeMap<String, u64>;
 
 /// Runs one script.
 #[derive(Default)]
@@ -238,28 +238,30 @@ impl goldenscript::Runner for Script {
 fn dispatch(stage: &mut Stage, command: &Command) -> Result<(), Box<dyn Error>> {
     match command {
         Command::Deliver(which) => stage.deliver(which)?,
-        Command::Drop(which) => stage.lose(which)?,
+        Command::Drop(which) => stage.drop_messages(which)?,
         Command::Duplicate(which) => stage.duplicate(which)?,
         Command::Delay(which) => stage.delay(which)?,
-        Command::Garble(which) => stage.garble(which)?,
-        Command::Release => stage.release(),
+        Command::Garble(which) => stage.corrupt_chunks(which)?,
+        Command::Release => stage.release_delayed(),
         Command::Stabilize => stage.stabilize()?,
         Command::Partition(side) => stage.partition(side.iter().map(|Id(id)| *id).collect()),
-        Command::CutLink(Id(one), Id(other)) => stage.cut_link(*one, *other),
-        Command::CutOneWay(Id(from), Id(to)) => stage.cut_one_way(*from, *to),
+        Command::CutLink(Id(one), Id(other)) => stage.block_link(*one, *other),
+        Command::CutOneWay(Id(from), Id(to)) => stage.block_one_way(*from, *to),
         Command::Heal => stage.heal(),
         Command::Tick(Milliseconds(time)) => stage.tick(*time, false)?,
         Command::Run(Milliseconds(time)) => stage.tick(*time, true)?,
         Command::Heartbeat(Id(id)) => stage.heartbeat(*id)?,
-        Command::Timeout(Id(id)) => stage.time_out(*id)?,
-        Command::Busy(Id(id)) => stage.busy(*id),
+        Command::Timeout(Id(id)) => stage.fire_until_role_change(*id)?,
+        Command::Busy(Id(id)) => stage.suspend_polling(*id),
         Command::Poll(Id(id)) => stage.poll(*id)?,
-        Command::Status(ids) => stage.show(ids.iter().map(|Id(id)| *id), transcript::status)?,
-        Command::Log(ids) => stage.show(ids.iter().map(|Id(id)| *id), transcript::log)?,
-        Command::Network => stage.show_network(),
+        Command::Status(ids) => {
+            stage.print_nodes(ids.iter().map(|Id(id)| *id), transcript::status)?
+        }
+        Command::Log(ids) => stage.print_nodes(ids.iter().map(|Id(id)| *id), transcript::log)?,
+        Command::Network => stage.print_network(),
         Command::Arrive(raw) => {
             stage.cluster()?.checker.forgo_spec();
-            stage.arrive(notation::envelope(&raw.name)?)?;
+            stage.deliver_one(notation::parse_envelope(&raw.name)?)?;
         }
         of_one_node => dispatch_to_node(stage, of_one_node)?,
     }
@@ -270,36 +272,36 @@ fn dispatch(stage: &mut Stage, command: &Command) -> Result<(), Box<dyn Error>> 
 fn dispatch_to_node(stage: &mut Stage, command: &Command) -> Result<(), Box<dyn Error>> {
     match command {
         Command::Cluster(size, settings) => stage.start(*size, settings)?,
-        Command::Add(Id(id)) => stage.add(*id)?,
+        Command::Add(Id(id)) => stage.add_node(*id)?,
         Command::State { id: Id(id), term, vote, log } => {
             let voted_for = vote.map(|Id(id)| id);
             let terms = log.as_ref().map_or(&[][..], |Terms(terms)| terms);
-            stage.put_on_disk(*id, HardState { term: Term(*term), voted_for }, terms)?;
+            stage.restart_with_disk(*id, HardState { term: Term(*term), voted_for }, terms)?;
         }
         Command::Drift { id: Id(id), fast_ppm, slow_ppm } => {
-            stage.drift(*id, i64::from(*fast_ppm) - i64::from(*slow_ppm))?;
+            stage.set_drift(*id, i64::from(*fast_ppm) - i64::from(*slow_ppm))?;
         }
         Command::Ended(Id(ended), told) => {
             for Id(id) in told {
-                stage.tell_of_an_end(*id, *ended)?;
+                stage.notify_peer_gone(*id, *ended)?;
             }
         }
-        Command::Stall(Id(id)) => stage.stall(*id),
+        Command::Stall(Id(id)) => stage.stall_disk(*id),
         Command::Sync { id: Id(id), skip, n } => stage.sync(*id, *skip, *n)?,
-        Command::Unstall(Id(id)) => stage.unstall(*id)?,
+        Command::Unstall(Id(id)) => stage.unstall_disk(*id)?,
         Command::StallChunks(Id(id)) => stage.stall_chunks(*id),
         Command::UnstallChunks(Id(id)) => stage.unstall_chunks(*id)?,
-        Command::Slow(Id(id)) => stage.slow(*id),
-        Command::Apply(Id(id)) => stage.apply(*id)?,
+        Command::Slow(Id(id)) => stage.stall_apply(*id),
+        Command::Apply(Id(id)) => stage.resume_apply(*id)?,
         Command::Crash { id: Id(id), survivors } => stage.crash(*id, *survivors)?,
         Command::Damage { id: Id(id), keep } => stage.cluster()?.damage(*id, *keep),
         Command::Restart(Id(id)) => stage.cluster()?.restart(*id)?,
         Command::Propose(Id(id), commands) => stage.propose(*id, commands)?,
         Command::Change { id: Id(id), target: Members(target), expected } => {
-            stage.change(*id, target, expected.map(LogIndex))?;
+            stage.change_membership(*id, target, expected.map(LogIndex))?;
         }
         Command::Transfer { id: Id(id), to } => stage.transfer(*id, to.map(|Id(to)| to))?,
-        Command::Cut(Id(id)) => stage.cut(*id)?,
+        Command::Cut(Id(id)) => stage.take_snapshot(*id)?,
         Command::Read { id: Id(id), lease, at_least } => {
             let consistency = match (at_least, lease) {
                 (Some(index), _) => Consistency::AtLeast(LogIndex(*index)),

@@ -23,18 +23,18 @@
 //! (`test_cluster`). The golden scripts (`golden/`) have whole traces, Figures 7 and 8 among them;
 //! the simulation has chance and faults.
 
+mod builders;
 mod own_leaders;
 mod own_rules;
-mod room;
 mod s5_elections;
 mod s5_replication;
 mod s5_safety;
 mod s6_membership;
 mod s7_install;
 mod s7_snapshots;
-mod stand;
+mod test_cluster;
+mod test_node;
 mod thesis_3_10_transfer;
 mod thesis_4_membership;
 mod thesis_6_4_reads;
 mod thesis_9_6_prevote;
-mod words;

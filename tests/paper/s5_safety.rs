@@ -4,14 +4,14 @@ use std::time::Duration;
 
 use raft_core::{Config, Event, Fate, Ignored, Node, StartError, VoteRefusal};
 
-use crate::room::Room;
-use crate::stand::{HEARTBEAT, Stand};
-use crate::words::{append, at, entries, entry, heartbeat, n, vote};
+use crate::builders::{append, at, entries, entry, heartbeat, n, vote_request};
+use crate::test_cluster::TestCluster;
+use crate::test_node::{HEARTBEAT, TestNode};
 
 /// §5.4.1: a server does not vote for a log that is behind its own. It compares the terms of the
 /// last entries, then the lengths.
 #[test]
-fn a_vote_goes_only_to_a_log_that_is_at_least_as_up_to_date() {
+fn vote_requires_up_to_date_log() {
     let cases = [
         (at(3, 2), true),  // the same
         (at(4, 2), true),  // longer
@@ -21,10 +21,10 @@ fn a_vote_goes_only_to_a_log_that_is_at_least_as_up_to_date() {
         (at(0, 0), false), // empty
     ];
     for (last, granted) in cases {
-        let mut stand = Stand::with_log(&[1, 2, 3], 3, &[1, 2, 2]);
-        stand.hear(2, 4, vote(last));
+        let mut stand = TestNode::with_log(&[1, 2, 3], 3, &[1, 2, 2]);
+        stand.receive(2, 4, vote_request(last));
         let word = if granted { "granted" } else { "refused" };
-        assert_eq!(stand.said(), [format!("n1@4 → n2 RequestVoteReply {word}")], "{last}");
+        assert_eq!(stand.take_sent(), [format!("n1@4 → n2 RequestVoteReply {word}")], "{last}");
         assert_eq!(stand.voted_for(), granted.then_some(2));
         let why = VoteRefusal::LogBehind { candidate: last, needed: at(3, 2) };
         let refused = Event::VoteRefused { candidate: n(2), why };
@@ -34,22 +34,22 @@ fn a_vote_goes_only_to_a_log_that_is_at_least_as_up_to_date() {
 
 /// §5.4.1: uncommitted entries, and entries that are not on disk yet, are part of the compared log.
 #[test]
-fn uncommitted_entries_count_for_the_comparison() {
-    let mut stand = Stand::new(&[1, 2, 3]);
-    stand.stall();
-    stand.hear(2, 1, append(at(0, 0), entries(1, &[1]), 0));
-    stand.wait(600);
-    stand.hear(3, 2, vote(at(0, 0)));
+fn uncommitted_entries_count_in_log_comparison() {
+    let mut stand = TestNode::new(&[1, 2, 3]);
+    stand.stall_disk();
+    stand.receive(2, 1, append(at(0, 0), entries(1, &[1]), 0));
+    stand.advance(600);
+    stand.receive(3, 2, vote_request(at(0, 0)));
     assert_eq!(stand.voted_for(), None);
     assert!(matches!(stand.events[stand.events.len() - 1], Event::VoteRefused { .. }));
 }
 
 /// §5.4.1: a candidate's request contains the position of its last entry.
 #[test]
-fn a_candidate_tells_the_end_of_its_log() {
-    let mut stand = Stand::with_log(&[1, 2, 3], 5, &[1, 2, 2, 5]);
-    stand.stand_for_election();
-    let told = stand.told(3);
+fn vote_request_carries_last_log_position() {
+    let mut stand = TestNode::with_log(&[1, 2, 3], 5, &[1, 2, 2, 5]);
+    stand.become_candidate();
+    let told = stand.take_sent_to(3);
     assert_eq!(told, ["PreVote last=4@5", "RequestVote last=4@5"]);
 }
 
@@ -57,53 +57,56 @@ fn a_candidate_tells_the_end_of_its_log() {
 /// leader's own term is counted, and it also commits those before it. (Golden: `figure_8`,
 /// `figure_8_committed`, `commit_needs_entry_of_own_term`.)
 #[test]
-fn an_entry_of_an_earlier_term_is_not_committed_by_counting() {
-    let mut stand = Stand::with_log(&[1, 2, 3, 4, 5], 3, &[1, 2]);
-    stand.win();
-    stand.acknowledge(2, 2);
-    stand.acknowledge(3, 2);
-    stand.acknowledge(4, 2);
-    assert_eq!((stand.commit(), stand.applies().as_str()), (0, ""));
-    stand.acknowledge(2, 3);
-    stand.acknowledge(3, 3);
-    assert_eq!((stand.commit(), stand.applies().as_str()), (3, "1@1 2@2 3@4"));
+fn earlier_term_entry_is_not_committed_by_majority_alone() {
+    let mut stand = TestNode::with_log(&[1, 2, 3, 4, 5], 3, &[1, 2]);
+    stand.win_election();
+    stand.receive_ack(2, 2);
+    stand.receive_ack(3, 2);
+    stand.receive_ack(4, 2);
+    assert_eq!((stand.commit_index(), stand.take_applied().as_str()), (0, ""));
+    stand.receive_ack(2, 3);
+    stand.receive_ack(3, 3);
+    assert_eq!((stand.commit_index(), stand.take_applied().as_str()), (3, "1@1 2@2 3@4"));
 }
 
 /// §5.4.2: entries keep their original term when a later leader replicates them.
 #[test]
-fn a_later_leader_does_not_change_the_terms_of_entries() {
-    let mut stand = Stand::with_log(&[1, 2, 3], 6, &[1, 3, 3]);
-    stand.win();
+fn later_leader_preserves_entry_terms() {
+    let mut stand = TestNode::with_log(&[1, 2, 3], 6, &[1, 3, 3]);
+    stand.win_election();
     let round = stand.round;
-    stand.forget();
-    stand.hear(2, 7, crate::words::refused(3, at(0, 0), round));
-    assert_eq!(stand.told(2), ["AppendEntries prev=0@0 commit=0 round=1 [1@1 2@3 3@3 4@7]"]);
+    stand.clear_output();
+    stand.receive(2, 7, crate::builders::append_rejected(3, at(0, 0), round));
+    assert_eq!(
+        stand.take_sent_to(2),
+        ["AppendEntries prev=0@0 commit=0 round=1 [1@1 2@3 3@3 4@7]"]
+    );
 }
 
 /// §5.4.2 and §8: a new leader begins its term with an empty entry, which commits the inherited
 /// entries without a client's help.
 #[test]
-fn a_leader_opens_its_term_with_an_empty_entry() {
-    let mut stand = Stand::with_log(&[1, 2, 3], 3, &[1, 3]);
-    stand.win();
+fn new_leader_appends_no_op_entry() {
+    let mut stand = TestNode::with_log(&[1, 2, 3], 3, &[1, 3]);
+    stand.win_election();
     assert_eq!(stand.log(), "1@1 2@3 3@4");
-    stand.acknowledge(3, 3);
-    assert_eq!(stand.commit(), 3);
+    stand.receive_ack(3, 3);
+    assert_eq!(stand.commit_index(), 3);
 }
 
 /// Figure 3, Election Safety: at most one candidate of a term can get a majority of the votes.
 #[test]
 fn figure_3_election_safety() {
-    let mut room = Room::new(5);
+    let mut room = TestCluster::new(5);
     // Both become candidates in term 1 before any voter gets a request for a real vote.
     for id in [1, 5] {
-        room.node(id).stand_for_election();
+        room.node(id).become_candidate();
         room.node(id).messages.retain(|envelope| match &envelope.message {
             raft_core::Message::RequestVote { ballot, .. } => ballot.kind.binds(),
             _ => true,
         });
     }
-    room.talk();
+    room.deliver_all();
     let leaders = room.leaders();
     assert_eq!(leaders.len(), 1, "{leaders:?}");
     assert_eq!(room.node(1).term(), room.node(5).term());
@@ -113,16 +116,16 @@ fn figure_3_election_safety() {
 /// its log at the end, through any number of leaders.
 #[test]
 fn figure_3_leader_append_only() {
-    let mut room = Room::new(3);
+    let mut room = TestCluster::new(3);
     let mut terms = Vec::new();
     for _ in 0..6 {
-        room.wait(1500);
+        room.advance(1500);
         let (term, leader) = *room.leaders().last().expect("two of three are connected");
         terms.push(term);
         let before = room.node(leader).log();
         room.node(leader).propose(&["x"]).unwrap();
         room.cut_off.clear();
-        room.wait(4 * HEARTBEAT);
+        room.advance(4 * HEARTBEAT);
         let after = room.node(leader).log();
         assert!(after.starts_with(&format!("{before} ")), "{before} | {after}");
         // The leader continues alone for a while, with entries that the next leader will not have.
@@ -136,20 +139,20 @@ fn figure_3_leader_append_only() {
 /// Figure 3, Log Matching: two logs that share an entry are equal up to that entry.
 #[test]
 fn figure_3_log_matching() {
-    let mut room = with_divergent_logs();
+    let mut room = cluster_with_divergent_logs();
     for id in 1..=5 {
-        assert_matching(&mut room, id);
+        assert_log_matching(&mut room, id);
     }
     room.cut_off.clear();
-    room.wait(1500);
+    room.advance(1500);
     for id in 1..=5 {
-        assert_matching(&mut room, id);
+        assert_log_matching(&mut room, id);
     }
     let log = room.node(1).log();
     assert!((2..=5).all(|id| room.node(id).log() == log), "in the end all are the same");
 }
 
-fn assert_matching(room: &mut Room, id: u64) {
+fn assert_log_matching(room: &mut TestCluster, id: u64) {
     let log = room.node(id).log();
     for other in 1..=5 {
         let theirs = room.node(other).log();
@@ -161,17 +164,17 @@ fn assert_matching(room: &mut Room, id: u64) {
 }
 
 /// Five nodes: only n1 has certain entries of term 1, and n2 leads the others.
-fn with_divergent_logs() -> Room {
-    let mut room = Room::new(5);
+fn cluster_with_divergent_logs() -> TestCluster {
+    let mut room = TestCluster::new(5);
     room.elect(1);
     room.node(1).propose(&["a"]).expect("it leads");
-    room.wait(2 * HEARTBEAT);
+    room.advance(2 * HEARTBEAT);
     room.cut_off = vec![1];
     room.node(1).propose(&["lost", "lost too"]).expect("it leads");
-    room.wait(700);
+    room.advance(700);
     let (_, leader) = *room.leaders().last().expect("the other four have elected somebody");
     room.node(leader).propose(&["b"]).expect("it leads");
-    room.wait(2 * HEARTBEAT);
+    room.advance(2 * HEARTBEAT);
     room
 }
 
@@ -179,31 +182,31 @@ fn with_divergent_logs() -> Room {
 /// them is not elected, however often it tries.
 #[test]
 fn figure_3_leader_completeness() {
-    let mut room = Room::new(3);
+    let mut room = TestCluster::new(3);
     room.elect(1);
     room.cut_off = vec![3];
     room.node(1).propose(&["a"]).unwrap();
-    room.wait(2 * HEARTBEAT);
-    assert_eq!(room.node(1).commit(), 2);
+    room.advance(2 * HEARTBEAT);
+    assert_eq!(room.node(1).commit_index(), 2);
     room.cut_off = vec![1];
     // n3, which has no entries, tries ten times before the timer of n2 would fire.
     for _ in 0..10 {
-        room.node(3).wait_for_timer();
-        room.talk();
-        assert!(!room.node(3).leads());
+        room.node(3).fire_timer();
+        room.deliver_all();
+        assert!(!room.node(3).is_leader());
     }
-    room.wait(1500);
-    assert!(room.node(2).leads());
+    room.advance(1500);
+    assert!(room.node(2).is_leader());
     assert!(room.node(2).log().contains("2@1=a"));
 }
 
 /// Figure 3, State Machine Safety: no two servers apply different entries at one index.
 #[test]
 fn figure_3_state_machine_safety() {
-    let mut room = with_divergent_logs();
+    let mut room = cluster_with_divergent_logs();
     room.cut_off.clear();
-    room.wait(1500);
-    let applied: Vec<String> = room.stands.values_mut().map(Stand::applies).collect();
+    room.advance(1500);
+    let applied: Vec<String> = room.stands.values_mut().map(TestNode::take_applied).collect();
     assert!(applied.iter().all(|words| *words == applied[0]), "{applied:?}");
     assert!(applied[0].contains("2@1=a") && applied[0].contains("=b"));
     assert!(!applied[0].contains("lost"));
@@ -214,30 +217,30 @@ fn figure_3_state_machine_safety() {
 /// §5.4.3: committed entries are never removed. Entries that contradict them have no effect.
 #[test]
 fn committed_entries_are_never_removed() {
-    let mut stand = Stand::new(&[1, 2, 3]);
-    stand.hear(2, 1, append(at(0, 0), entries(1, &[1, 1]), 2));
-    stand.hear(3, 2, append(at(1, 1), entries(2, &[2]), 2));
-    assert!(stand.ignored(Ignored::ContradictsCommit));
-    assert_eq!((stand.log().as_str(), stand.commit()), ("1@1 2@1", 2));
+    let mut stand = TestNode::new(&[1, 2, 3]);
+    stand.receive(2, 1, append(at(0, 0), entries(1, &[1, 1]), 2));
+    stand.receive(3, 2, append(at(1, 1), entries(2, &[2]), 2));
+    assert!(stand.has_ignored(Ignored::ContradictsCommit));
+    assert_eq!((stand.log().as_str(), stand.commit_index()), ("1@1 2@1", 2));
 }
 
 /// §5.5: a request that arrives twice has the same effect as one that arrives once.
 #[test]
 fn requests_are_idempotent() {
-    let mut stand = Stand::new(&[1, 2, 3]);
+    let mut stand = TestNode::new(&[1, 2, 3]);
     let message = append(at(0, 0), vec![entry(1, 1, "a"), entry(2, 1, "b")], 1);
-    stand.hear(2, 1, message.clone());
-    let (log, commit) = (stand.log(), stand.commit());
-    stand.forget();
+    stand.receive(2, 1, message.clone());
+    let (log, commit) = (stand.log(), stand.commit_index());
+    stand.clear_output();
     for _ in 0..3 {
-        stand.hear(2, 1, message.clone());
-        assert_eq!(stand.said(), ["n1@1 → n2 AppendEntriesReply durable=2 round=1"]);
+        stand.receive(2, 1, message.clone());
+        assert_eq!(stand.take_sent(), ["n1@1 → n2 AppendEntriesReply durable=2 round=1"]);
     }
-    assert_eq!((stand.log(), stand.commit()), (log, commit));
-    assert_eq!(stand.applies(), "");
-    let mut voter = Stand::with_log(&[1, 2, 3], 1, &[]);
+    assert_eq!((stand.log(), stand.commit_index()), (log, commit));
+    assert_eq!(stand.take_applied(), "");
+    let mut voter = TestNode::with_log(&[1, 2, 3], 1, &[]);
     for _ in 0..3 {
-        voter.hear(2, 2, vote(at(0, 0)));
+        voter.receive(2, 2, vote_request(at(0, 0)));
         assert_eq!((voter.voted_for(), voter.term()), (Some(2), 2));
     }
 }
@@ -245,56 +248,56 @@ fn requests_are_idempotent() {
 /// §5.5: a server that crashed before it answered gets the request again after its restart, and
 /// answers.
 #[test]
-fn a_crashed_follower_is_brought_up_to_date_when_it_is_back() {
-    let mut room = Room::new(3);
+fn crashed_follower_catches_up_after_restart() {
+    let mut room = TestCluster::new(3);
     room.elect(1);
     room.cut_off = vec![3];
     room.node(1).propose(&["a", "b"]).unwrap();
-    room.wait(200);
+    room.advance(200);
     room.node(3).restart();
     room.cut_off.clear();
-    room.wait(2 * HEARTBEAT);
+    room.advance(2 * HEARTBEAT);
     assert_eq!(room.node(3).log(), "1@1 2@1=a 3@1=b");
-    assert_eq!(room.node(3).commit(), 3);
+    assert_eq!(room.node(3).commit_index(), 3);
     assert_eq!(room.leaders(), [(1, 1)]);
 }
 
 /// Figure 2 (persistent and volatile state): term, vote and log survive a crash. The server learns
 /// the commit index again, and applies the entries again from the beginning.
 #[test]
-fn a_restart_keeps_the_log_and_learns_the_commit_index_anew() {
-    let mut stand = Stand::new(&[1, 2, 3]);
-    stand.hear(2, 1, append(at(0, 0), entries(1, &[1, 1]), 2));
-    assert_eq!((stand.commit(), stand.applies().as_str()), (2, "1@1 2@1"));
+fn restart_keeps_log_and_relearns_commit_index() {
+    let mut stand = TestNode::new(&[1, 2, 3]);
+    stand.receive(2, 1, append(at(0, 0), entries(1, &[1, 1]), 2));
+    assert_eq!((stand.commit_index(), stand.take_applied().as_str()), (2, "1@1 2@1"));
     stand.restart();
-    assert_eq!((stand.log().as_str(), stand.commit()), ("1@1 2@1", 0));
-    stand.hear(2, 1, heartbeat(at(2, 1), 2));
-    assert_eq!((stand.commit(), stand.applies().as_str()), (2, "1@1 2@1"));
+    assert_eq!((stand.log().as_str(), stand.commit_index()), ("1@1 2@1", 0));
+    stand.receive(2, 1, heartbeat(at(2, 1), 2));
+    assert_eq!((stand.commit_index(), stand.take_applied().as_str()), (2, "1@1 2@1"));
 }
 
 /// Figure 2 (stable storage): a write that a crash interrupts was never promised to another server.
 #[test]
-fn a_crash_takes_back_no_promise() {
-    let mut stand = Stand::new(&[1, 2, 3]);
-    stand.hear(2, 1, append(at(0, 0), entries(1, &[1]), 0));
-    stand.forget();
-    stand.stall();
-    stand.hear(2, 1, append(at(1, 1), entries(2, &[1, 1]), 0));
-    assert_eq!(stand.said(), [""; 0]);
+fn write_lost_in_crash_was_never_acked() {
+    let mut stand = TestNode::new(&[1, 2, 3]);
+    stand.receive(2, 1, append(at(0, 0), entries(1, &[1]), 0));
+    stand.clear_output();
+    stand.stall_disk();
+    stand.receive(2, 1, append(at(1, 1), entries(2, &[1, 1]), 0));
+    assert_eq!(stand.take_sent(), [""; 0]);
     stand.restart();
     assert_eq!(stand.log(), "1@1");
-    stand.hear(2, 1, append(at(3, 1), entries(4, &[1]), 0));
+    stand.receive(2, 1, append(at(3, 1), entries(4, &[1]), 0));
     let asked = ["n1@1 → n2 AppendEntriesReply refused prev=3 hint=1@1 round=1"];
-    assert_eq!(stand.said(), asked);
+    assert_eq!(stand.take_sent(), asked);
 }
 
 /// §5.6: the configuration is refused if the election timeout is not well above the heartbeat
 /// interval.
 #[test]
-fn an_election_timeout_near_the_heartbeat_interval_is_refused() {
+fn election_timeout_near_heartbeat_interval_is_rejected() {
     let mut config = Config::new(n(1), 1);
     config.election_timeout = config.heartbeat_interval * 4 - Duration::from_nanos(1);
-    let disk = Stand::new(&[1, 2, 3]).disk;
+    let disk = TestNode::new(&[1, 2, 3]).disk;
     let error = Node::new(config, disk, raft_core::Instant::default()).map(|_| ()).unwrap_err();
     let StartError::Config(error) = error else { panic!("{error}") };
     assert_eq!(error.field, "election_timeout");
@@ -303,13 +306,13 @@ fn an_election_timeout_near_the_heartbeat_interval_is_refused() {
 /// §5.6: while messages are faster than timeouts, a leader stays forever. If it fails, another one
 /// leads within a few election timeouts.
 #[test]
-fn a_steady_leader_stays_and_a_lost_one_is_replaced() {
-    let mut room = Room::new(5);
+fn healthy_leader_stays_and_failed_leader_is_replaced() {
+    let mut room = TestCluster::new(5);
     room.elect(2);
-    room.wait(6000);
+    room.advance(6000);
     assert_eq!(room.leaders(), [(1, 2)]);
     room.cut_off = vec![2];
-    room.wait(1500);
+    room.advance(1500);
     let leaders = room.leaders();
     assert!(leaders.len() == 1 && leaders[0].1 != 2, "{leaders:?}");
 }

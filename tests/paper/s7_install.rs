@@ -10,122 +10,122 @@ use raft_core::{
     Snapshot, SnapshotId, Term,
 };
 
+use crate::builders::{append, at, entries, entry, joint, snapshot, voters};
 use crate::s7_snapshots::{config, follower};
-use crate::stand::{ELECTION_TIMEOUT, Stand};
-use crate::words::{append, at, entries, entry, joint, snapshot, voters};
+use crate::test_node::{ELECTION_TIMEOUT, TestNode};
 
-fn install(snapshot: &Snapshot) -> Message {
+fn install_message(snapshot: &Snapshot) -> Message {
     Message::InstallSnapshot { snapshot: snapshot.clone() }
 }
 
-fn chunk(snapshot: SnapshotId, offset: u64, bytes: &'static str) -> Message {
+fn chunk_message(snapshot: SnapshotId, offset: u64, bytes: &'static str) -> Message {
     Message::SnapshotChunk { snapshot, offset, bytes: Some(bytes.into()) }
 }
 
 /// Node `from` offers the snapshot to `stand`, which fetches all of it.
-pub(crate) fn fetch(stand: &mut Stand, from: u64, term: u64, snapshot: &Snapshot) {
-    stand.hear(from, term, install(snapshot));
-    stand.hear(from, term, chunk(snapshot.id(), 0, "0123"));
-    stand.hear(from, term, chunk(snapshot.id(), 4, "4567"));
-    stand.hear(from, term, chunk(snapshot.id(), 8, "89"));
+pub(crate) fn fetch_snapshot(stand: &mut TestNode, from: u64, term: u64, snapshot: &Snapshot) {
+    stand.receive(from, term, install_message(snapshot));
+    stand.receive(from, term, chunk_message(snapshot.id(), 0, "0123"));
+    stand.receive(from, term, chunk_message(snapshot.id(), 4, "4567"));
+    stand.receive(from, term, chunk_message(snapshot.id(), 8, "89"));
 }
 
-fn requests(stand: &mut Stand) -> Vec<String> {
-    stand.said().into_iter().filter(|words| words.contains("SnapshotRequest")).collect()
+fn take_chunk_requests(stand: &mut TestNode) -> Vec<String> {
+    stand.take_sent().into_iter().filter(|words| words.contains("SnapshotRequest")).collect()
 }
 
 /// Figure 13, rule 1: a follower refuses the offer of an earlier leader, with the current term.
 #[test]
-fn an_offer_of_an_earlier_term_is_refused() {
+fn snapshot_offer_with_older_term_is_rejected() {
     let mut stand = follower(&[]);
-    stand.hear(3, 2, install(&snapshot(at(9, 2), 10, voters(&[1, 2, 3]))));
-    let words = stand.last_word();
+    stand.receive(3, 2, install_message(&snapshot(at(9, 2), 10, voters(&[1, 2, 3]))));
+    let words = stand.last_sent();
     assert!(words.starts_with("n1@3 → n3 AppendEntriesReply refused"), "{words}");
-    assert_eq!((stand.incoming.len(), stand.follows()), (0, Some(2)));
+    assert_eq!((stand.incoming.len(), stand.leader_id()), (0, Some(2)));
 }
 
 /// Figure 13, rules 2 to 5: the follower requests one chunk after the other from the beginning,
 /// stores each at its offset, and installs only a complete snapshot.
 #[test]
-fn a_snapshot_is_fetched_piece_by_piece() {
+fn snapshot_is_fetched_chunk_by_chunk() {
     let mut stand = follower(&[1]);
     let snapshot = snapshot(at(9, 2), 10, voters(&[1, 2, 3]));
     let id = snapshot.id();
-    stand.hear(2, 3, install(&snapshot));
+    stand.receive(2, 3, install_message(&snapshot));
     assert_eq!(stand.incoming, [Incoming::Begin(snapshot)]);
     for (offset, bytes) in [(0, "0123"), (4, "4567"), (8, "89")] {
         let request = format!("n1@3 → n2 SnapshotRequest 9@2/10 offset={offset}");
-        assert_eq!(requests(&mut stand), [request]);
-        assert_eq!((stand.log().as_str(), stand.commit()), ("1@1", 0));
-        stand.hear(2, 3, chunk(id, offset, bytes));
+        assert_eq!(take_chunk_requests(&mut stand), [request]);
+        assert_eq!((stand.log().as_str(), stand.commit_index()), ("1@1", 0));
+        stand.receive(2, 3, chunk_message(id, offset, bytes));
         let piece = Incoming::Chunk { snapshot: id, offset, bytes: bytes.into() };
         assert_eq!(stand.incoming.last(), Some(&piece));
     }
-    assert_eq!((stand.log().as_str(), stand.commit()), ("", 9));
-    assert_eq!(requests(&mut stand), [""; 0]);
+    assert_eq!((stand.log().as_str(), stand.commit_index()), ("", 9));
+    assert_eq!(take_chunk_requests(&mut stand), [""; 0]);
 }
 
 /// Figure 13 (offset): the follower stores only the next chunk of this snapshot.
 #[test]
-fn only_the_next_piece_is_taken() {
+fn follower_stores_only_next_expected_chunk() {
     let mut stand = follower(&[1]);
     let snapshot = snapshot(at(9, 2), 10, voters(&[1, 2, 3]));
     let id = snapshot.id();
-    stand.hear(2, 3, install(&snapshot));
-    stand.hear(2, 3, chunk(id, 0, "0123"));
-    stand.forget();
+    stand.receive(2, 3, install_message(&snapshot));
+    stand.receive(2, 3, chunk_message(id, 0, "0123"));
+    stand.clear_output();
     for (id, offset) in [(id, 0), (id, 8), (SnapshotId { digest: 5, ..id }, 4)] {
-        stand.hear(2, 3, chunk(id, offset, "xxxx"));
-        assert!(stand.ignored(Ignored::StaleSnapshot));
+        stand.receive(2, 3, chunk_message(id, offset, "xxxx"));
+        assert!(stand.has_ignored(Ignored::StaleSnapshot));
     }
-    stand.hear(2, 3, chunk(id, 4, "too much"));
-    assert!(stand.ignored(Ignored::Malformed));
+    stand.receive(2, 3, chunk_message(id, 4, "too much"));
+    assert!(stand.has_ignored(Ignored::Malformed));
     assert_eq!(stand.incoming, []);
 }
 
 /// Figure 13, rules 7 and 8: a snapshot that ends after the log, or contradicts it, replaces the
 /// whole log. The state machine restarts from it, and its configuration takes effect.
 #[test]
-fn a_snapshot_takes_the_place_of_the_log() {
+fn installed_snapshot_replaces_log() {
     for log in [&[1][..], &[1, 1, 1, 3, 3, 3]] {
         let mut stand = follower(log);
         let snapshot = snapshot(at(5, 2), 10, joint(&[1, 2, 4], &[1, 2, 3]));
-        fetch(&mut stand, 2, 3, &snapshot);
+        fetch_snapshot(&mut stand, 2, 3, &snapshot);
         assert_eq!(stand.log(), "", "all of it is gone");
         assert_eq!(stand.restored, [snapshot]);
         assert_eq!(stand.members(), joint(&[1, 2, 4], &[1, 2, 3]).to_string());
         let status = stand.node.status();
         assert_eq!((status.commit, status.applied), (LogIndex(5), LogIndex(5)));
-        assert_eq!(stand.last_word(), "n1@3 → n2 AppendEntriesReply durable=5 round=1");
-        stand.hear(2, 3, append(at(5, 2), vec![entry(6, 3, "x")], 6));
-        assert_eq!((stand.applies().as_str(), stand.log().as_str()), ("6@3=x", "6@3=x"));
+        assert_eq!(stand.last_sent(), "n1@3 → n2 AppendEntriesReply durable=5 round=1");
+        stand.receive(2, 3, append(at(5, 2), vec![entry(6, 3, "x")], 6));
+        assert_eq!((stand.take_applied().as_str(), stand.log().as_str()), ("6@3=x", "6@3=x"));
         stand.restart();
-        assert_eq!((stand.log().as_str(), stand.commit()), ("6@3=x", 5));
+        assert_eq!((stand.log().as_str(), stand.commit_index()), ("6@3=x", 5));
     }
 }
 
 /// Figure 13, rule 6: if the log has the snapshot's last entry, the entries after it stay, and the
 /// log is known to be correct up to there.
 #[test]
-fn a_log_that_contains_the_snapshot_is_kept() {
+fn log_containing_snapshot_end_is_kept() {
     let mut stand = follower(&[1, 2, 3, 3]);
-    stand.hear(2, 3, install(&snapshot(at(2, 2), 10, voters(&[1, 2, 3]))));
+    stand.receive(2, 3, install_message(&snapshot(at(2, 2), 10, voters(&[1, 2, 3]))));
     assert_eq!(stand.log(), "1@1 2@2 3@3 4@3");
-    assert_eq!((stand.commit(), stand.applies().as_str()), (2, "1@1 2@2"));
+    assert_eq!((stand.commit_index(), stand.take_applied().as_str()), (2, "1@1 2@2"));
     assert_eq!((stand.incoming.len(), stand.restored.len()), (0, 0), "nothing is fetched");
-    assert_eq!(stand.last_word(), "n1@3 → n2 AppendEntriesReply durable=2 round=1");
+    assert_eq!(stand.last_sent(), "n1@3 → n2 AppendEntriesReply durable=2 round=1");
 }
 
 /// The same holds if the log reaches that entry while the snapshot is arriving.
 #[test]
-fn a_log_that_overtakes_the_snapshot_is_kept() {
+fn log_reaching_snapshot_end_during_transfer_is_kept() {
     let mut stand = follower(&[]);
     let snapshot = snapshot(at(2, 2), 10, voters(&[1, 2, 3]));
-    stand.hear(2, 3, install(&snapshot));
-    stand.hear(2, 3, chunk(snapshot.id(), 0, "0123"));
-    stand.hear(2, 3, append(at(0, 0), entries(1, &[1, 2, 3]), 3));
-    stand.hear(2, 3, chunk(snapshot.id(), 4, "456789"));
-    assert_eq!((stand.log().as_str(), stand.commit()), ("1@1 2@2 3@3", 3));
+    stand.receive(2, 3, install_message(&snapshot));
+    stand.receive(2, 3, chunk_message(snapshot.id(), 0, "0123"));
+    stand.receive(2, 3, append(at(0, 0), entries(1, &[1, 2, 3]), 3));
+    stand.receive(2, 3, chunk_message(snapshot.id(), 4, "456789"));
+    assert_eq!((stand.log().as_str(), stand.commit_index()), ("1@1 2@2 3@3", 3));
     assert_eq!(stand.restored, []);
     assert_eq!(stand.incoming.last(), Some(&Incoming::Abandon(snapshot.id())));
 }
@@ -133,137 +133,137 @@ fn a_log_that_overtakes_the_snapshot_is_kept() {
 /// §7: a snapshot that ends before the commit index has no effect, because the state never goes
 /// back.
 #[test]
-fn a_snapshot_never_takes_the_state_back() {
+fn snapshot_behind_commit_index_is_ignored() {
     let mut stand = follower(&[]);
-    stand.hear(2, 3, append(at(0, 0), entries(1, &[1, 2, 3]), 3));
-    stand.cut(3, b"state");
-    stand.forget();
+    stand.receive(2, 3, append(at(0, 0), entries(1, &[1, 2, 3]), 3));
+    stand.take_snapshot(3, b"state");
+    stand.clear_output();
     for position in [at(1, 1), at(2, 2), at(3, 3)] {
-        stand.hear(2, 3, install(&snapshot(position, 10, voters(&[1]))));
-        assert_eq!((stand.commit(), stand.incoming.len()), (3, 0));
+        stand.receive(2, 3, install_message(&snapshot(position, 10, voters(&[1]))));
+        assert_eq!((stand.commit_index(), stand.incoming.len()), (3, 0));
         assert_eq!(stand.members(), voters(&[1, 2, 3]).to_string());
     }
-    assert_eq!(stand.applies(), "");
+    assert_eq!(stand.take_applied(), "");
 }
 
 /// Figure 13: the follower acknowledges a chunk, and the whole snapshot, when it is durable. Until
 /// then a crash leaves the log unchanged.
 #[test]
-fn a_snapshot_is_durable_before_it_is_acknowledged() {
+fn snapshot_is_durable_before_ack() {
     let mut stand = follower(&[1]);
-    stand.stall();
+    stand.stall_disk();
     let snapshot = snapshot(at(5, 2), 10, voters(&[1, 2, 3]));
-    fetch(&mut stand, 2, 3, &snapshot);
-    assert_eq!(stand.commit(), 5);
-    let said = stand.said();
+    fetch_snapshot(&mut stand, 2, 3, &snapshot);
+    assert_eq!(stand.commit_index(), 5);
+    let said = stand.take_sent();
     assert!(!said.iter().any(|words| words.contains("durable=5")), "{said:?}");
     assert_eq!(stand.writes[0].snapshot(), Some(&snapshot));
-    stand.sync();
-    assert_eq!(stand.last_word(), "n1@3 → n2 AppendEntriesReply durable=5 round=1");
+    stand.sync_oldest_write();
+    assert_eq!(stand.last_sent(), "n1@3 → n2 AppendEntriesReply durable=5 round=1");
 }
 
 /// §7: the receipt for entries that a snapshot has replaced acknowledges nothing in the snapshot.
 /// (Storage may have the whole snapshot from before a crash, so it can be installed during older
 /// writes.)
 #[test]
-fn a_write_of_replaced_entries_acknowledges_nothing() {
+fn write_of_entries_replaced_by_snapshot_acks_nothing() {
     let mut stand = follower(&[1]);
-    stand.stall();
-    stand.hear(2, 4, append(at(1, 1), entries(2, &[4, 4]), 1));
+    stand.stall_disk();
+    stand.receive(2, 4, append(at(1, 1), entries(2, &[4, 4]), 1));
     let snapshot = snapshot(at(9, 5), 10, voters(&[1, 2, 3]));
-    stand.hear(3, 5, install(&snapshot));
-    stand.input(Input::SnapshotHeld { snapshot: snapshot.id(), bytes: 10 });
-    assert_eq!((stand.commit(), stand.writes.len()), (9, 3));
+    stand.receive(3, 5, install_message(&snapshot));
+    stand.step(Input::SnapshotHeld { snapshot: snapshot.id(), bytes: 10 });
+    assert_eq!((stand.commit_index(), stand.writes.len()), (9, 3));
     for _ in 0..2 {
         let write = stand.writes.pop_front().unwrap();
         assert_eq!(write.snapshot(), None);
-        stand.input(Input::Written(write.into_receipt()));
+        stand.step(Input::Written(write.into_receipt()));
     }
-    let said = stand.said();
+    let said = stand.take_sent();
     assert!(!said.iter().any(|words| words.contains("durable=3")), "{said:?}");
-    stand.sync();
-    assert_eq!(stand.last_word(), "n1@5 → n3 AppendEntriesReply durable=9 round=0");
+    stand.sync_oldest_write();
+    assert_eq!(stand.last_sent(), "n1@5 → n3 AppendEntriesReply durable=9 round=0");
 }
 
 /// §7: an offer counts as a heartbeat, so a follower does not campaign during a long transfer.
 #[test]
-fn an_offer_restarts_the_election_timer() {
-    let mut stand = Stand::new(&[1, 2, 3]);
+fn snapshot_offer_resets_election_timer() {
+    let mut stand = TestNode::new(&[1, 2, 3]);
     let snapshot = snapshot(at(9, 1), 10, voters(&[1, 2, 3]));
     for _ in 0..10 {
-        stand.hear(2, 1, install(&snapshot));
-        stand.wait(ELECTION_TIMEOUT - 1);
+        stand.receive(2, 1, install_message(&snapshot));
+        stand.advance(ELECTION_TIMEOUT - 1);
     }
     assert_eq!(stand.role(), (RoleKind::Follower, 1));
-    assert_eq!(stand.asked_for_votes(), []);
-    assert_eq!(stand.follows(), Some(2));
+    assert_eq!(stand.take_vote_requests(), []);
+    assert_eq!(stand.leader_id(), Some(2));
 }
 
 /// §7: a candidate follows a leader of its term that offers a snapshot.
 #[test]
-fn a_candidate_follows_a_leader_that_offers_a_snapshot() {
-    let mut stand = Stand::new(&[1, 2, 3]);
-    stand.stand_for_election();
-    stand.hear(3, 1, install(&snapshot(at(9, 1), 10, voters(&[1, 2, 3]))));
-    assert_eq!((stand.role(), stand.follows()), ((RoleKind::Follower, 1), Some(3)));
+fn candidate_follows_leader_on_snapshot_offer() {
+    let mut stand = TestNode::new(&[1, 2, 3]);
+    stand.become_candidate();
+    stand.receive(3, 1, install_message(&snapshot(at(9, 1), 10, voters(&[1, 2, 3]))));
+    assert_eq!((stand.role(), stand.leader_id()), ((RoleKind::Follower, 1), Some(3)));
 }
 
 /// §5.2 with §7: the offer of a node that does not lead the term has no effect.
 #[test]
-fn an_offer_of_a_second_leader_has_no_effect() {
-    let offer = install(&snapshot(at(9, 1), 10, voters(&[1, 2, 3])));
+fn snapshot_offer_from_second_leader_is_ignored() {
+    let offer = install_message(&snapshot(at(9, 1), 10, voters(&[1, 2, 3])));
     let mut follower = follower(&[1]);
-    follower.hear(3, 3, offer.clone());
-    assert!(follower.ignored(Ignored::SecondLeader));
-    assert_eq!((follower.follows(), follower.incoming.len()), (Some(2), 0));
-    let mut leader = Stand::leader(&[1, 2, 3]);
-    leader.hear(3, 1, offer);
-    assert!(leader.ignored(Ignored::SecondLeader));
-    assert_eq!((leader.leads(), leader.incoming.len()), (true, 0));
+    follower.receive(3, 3, offer.clone());
+    assert!(follower.has_ignored(Ignored::SecondLeader));
+    assert_eq!((follower.leader_id(), follower.incoming.len()), (Some(2), 0));
+    let mut leader = TestNode::leader(&[1, 2, 3]);
+    leader.receive(3, 1, offer);
+    assert!(leader.has_ignored(Ignored::SecondLeader));
+    assert_eq!((leader.is_leader(), leader.incoming.len()), (true, 0));
 }
 
 /// Departure from Figure 13: a transfer continues after a crash, and with the next leader if that
 /// has the same snapshot. The content identifies the snapshot, so the chunks fit.
 #[test]
-fn a_transfer_outlives_a_crash_and_a_change_of_leader() {
+fn snapshot_transfer_resumes_after_crash_and_leader_change() {
     let mut stand = follower(&[1]);
     let snapshot = snapshot(at(9, 2), 10, voters(&[1, 2, 3]));
-    stand.hear(2, 3, install(&snapshot));
-    stand.hear(2, 3, chunk(snapshot.id(), 0, "0123"));
+    stand.receive(2, 3, install_message(&snapshot));
+    stand.receive(2, 3, chunk_message(snapshot.id(), 0, "0123"));
     stand.restart();
-    stand.hear(3, 4, install(&snapshot));
-    assert_eq!(requests(&mut stand), ["n1@4 → n3 SnapshotRequest 9@2/10 offset=4"]);
-    stand.hear(2, 5, install(&snapshot));
-    assert_eq!(requests(&mut stand), ["n1@5 → n2 SnapshotRequest 9@2/10 offset=4"]);
-    stand.hear(3, 4, chunk(snapshot.id(), 4, "456789"));
-    assert_eq!(stand.commit(), 9, "content has no term");
+    stand.receive(3, 4, install_message(&snapshot));
+    assert_eq!(take_chunk_requests(&mut stand), ["n1@4 → n3 SnapshotRequest 9@2/10 offset=4"]);
+    stand.receive(2, 5, install_message(&snapshot));
+    assert_eq!(take_chunk_requests(&mut stand), ["n1@5 → n2 SnapshotRequest 9@2/10 offset=4"]);
+    stand.receive(3, 4, chunk_message(snapshot.id(), 4, "456789"));
+    assert_eq!(stand.commit_index(), 9, "content has no term");
 }
 
 /// A follower repeats its request if the request or the chunk is lost.
 #[test]
-fn a_lost_piece_is_asked_for_again() {
+fn lost_chunk_is_requested_again() {
     let mut stand = follower(&[1]);
     let snapshot = snapshot(at(9, 2), 10, voters(&[1, 2, 3]));
-    stand.hear(2, 3, install(&snapshot));
-    stand.forget();
+    stand.receive(2, 3, install_message(&snapshot));
+    stand.clear_output();
     for _ in 0..3 {
-        stand.wait(ELECTION_TIMEOUT - 1);
-        stand.hear(2, 3, install(&snapshot));
-        stand.wait(1);
-        stand.hear(2, 3, install(&snapshot));
-        assert_eq!(requests(&mut stand), ["n1@3 → n2 SnapshotRequest 9@2/10 offset=0"]);
+        stand.advance(ELECTION_TIMEOUT - 1);
+        stand.receive(2, 3, install_message(&snapshot));
+        stand.advance(1);
+        stand.receive(2, 3, install_message(&snapshot));
+        assert_eq!(take_chunk_requests(&mut stand), ["n1@3 → n2 SnapshotRequest 9@2/10 offset=0"]);
     }
 }
 
 /// If the sender no longer has the snapshot, the follower drops it and can get another one at once.
 #[test]
-fn a_snapshot_that_is_gone_is_given_up() {
+fn transfer_is_abandoned_when_sender_lacks_snapshot() {
     let mut stand = follower(&[1]);
     let one = snapshot(at(9, 2), 10, voters(&[1, 2, 3]));
     let other = snapshot(at(12, 2), 10, voters(&[1, 2, 3]));
-    stand.hear(2, 3, install(&one));
-    stand.hear(2, 3, Message::SnapshotChunk { snapshot: one.id(), offset: 0, bytes: None });
-    stand.hear(2, 3, install(&other));
+    stand.receive(2, 3, install_message(&one));
+    stand.receive(2, 3, Message::SnapshotChunk { snapshot: one.id(), offset: 0, bytes: None });
+    stand.receive(2, 3, install_message(&other));
     let expected =
         [Incoming::Begin(one.clone()), Incoming::Abandon(one.id()), Incoming::Begin(other)];
     assert_eq!(stand.incoming, expected);
@@ -271,13 +271,13 @@ fn a_snapshot_that_is_gone_is_given_up() {
 
 /// A snapshot whose content does not match its digest is fetched again from the beginning.
 #[test]
-fn a_damaged_snapshot_is_fetched_again() {
+fn corrupt_snapshot_is_fetched_again() {
     let mut stand = follower(&[1]);
     let snapshot = snapshot(at(9, 2), 10, voters(&[1, 2, 3]));
-    stand.hear(2, 3, install(&snapshot));
-    stand.forget();
-    stand.input(Input::SnapshotHeld { snapshot: snapshot.id(), bytes: 0 });
-    assert_eq!(requests(&mut stand), ["n1@3 → n2 SnapshotRequest 9@2/10 offset=0"]);
+    stand.receive(2, 3, install_message(&snapshot));
+    stand.clear_output();
+    stand.step(Input::SnapshotHeld { snapshot: snapshot.id(), bytes: 0 });
+    assert_eq!(take_chunk_requests(&mut stand), ["n1@3 → n2 SnapshotRequest 9@2/10 offset=0"]);
     assert_eq!(stand.restored, []);
 }
 
@@ -285,30 +285,30 @@ fn a_damaged_snapshot_is_fetched_again() {
 /// arriving. Otherwise a leader that takes snapshots faster than it sends them would never complete
 /// one.
 #[test]
-fn an_unfinished_snapshot_gives_way_when_it_has_stopped_coming() {
+fn partial_snapshot_is_replaced_only_when_stalled() {
     let mut stand = follower(&[1]);
     let (one, other) =
         (snapshot(at(9, 2), 10, voters(&[1, 2, 3])), snapshot(at(12, 2), 10, voters(&[1, 2, 3])));
-    stand.hear(2, 3, install(&one));
-    stand.hear(2, 3, install(&other));
+    stand.receive(2, 3, install_message(&one));
+    stand.receive(2, 3, install_message(&other));
     assert_eq!(stand.incoming, [Incoming::Begin(one.clone())]);
     for _ in 0..4 {
-        stand.wait(ELECTION_TIMEOUT - 1);
-        stand.hear(2, 3, install(&other));
+        stand.advance(ELECTION_TIMEOUT - 1);
+        stand.receive(2, 3, install_message(&other));
         assert_eq!(stand.incoming.len(), 1, "it may still come");
     }
-    stand.wait(4);
-    stand.hear(2, 3, install(&other));
+    stand.advance(4);
+    stand.receive(2, 3, install_message(&other));
     assert_eq!(stand.incoming[1..], [Incoming::Abandon(one.id()), Incoming::Begin(other)]);
 }
 
 /// §7: a snapshot with a last term after its sender's term is invalid.
 #[test]
-fn an_impossible_snapshot_is_ignored() {
+fn snapshot_with_term_above_sender_term_is_ignored() {
     for position in [at(5, 4), LogPosition::ZERO] {
         let mut stand = follower(&[1]);
-        stand.hear(2, 3, install(&snapshot(position, 10, voters(&[1, 2, 3]))));
-        assert!(stand.ignored(Ignored::Malformed));
+        stand.receive(2, 3, install_message(&snapshot(position, 10, voters(&[1, 2, 3]))));
+        assert!(stand.has_ignored(Ignored::Malformed));
         assert_eq!(stand.incoming, []);
     }
 }
@@ -316,7 +316,7 @@ fn an_impossible_snapshot_is_ignored() {
 /// §7: a crash during the installation leaves the old log or the snapshot. A log that does not
 /// reach the snapshot is refused at the start, so storage must drop it.
 #[test]
-fn a_log_that_its_snapshot_does_not_belong_to_is_refused() {
+fn log_inconsistent_with_snapshot_is_rejected_at_start() {
     let disk = Restored {
         hard_state: HardState { term: Term(3), voted_for: None },
         entries: entries(1, &[1, 1]),

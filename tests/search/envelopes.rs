@@ -13,19 +13,19 @@ mod envelopes {
     pub mod steps;
 }
 
-use envelopes::steps::life;
+use envelopes::steps::any_scenario;
 
 /// `ENVELOPES=1000000 cargo test --release --test envelopes` runs a long campaign.
-fn cases() -> u32 {
+fn case_count() -> u32 {
     let Ok(cases) = std::env::var("ENVELOPES") else { return 10_000 };
     cases.parse().unwrap_or_else(|_| panic!("ENVELOPES={cases} is not a number"))
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(cases()))]
+    #![proptest_config(ProptestConfig::with_cases(case_count()))]
 
     #[test]
-    fn nothing_that_arrives_breaks_a_node(life in life()) {
-        life.live();
+    fn arbitrary_inputs_keep_node_invariants(life in any_scenario()) {
+        life.run();
     }
 }

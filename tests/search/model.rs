@@ -23,7 +23,7 @@ mod model {
     pub mod effects;
     pub mod ghost;
     pub mod interned;
-    pub mod menu;
+    pub mod local_events;
     pub mod model;
     pub mod rows;
     pub mod search;
@@ -35,7 +35,7 @@ mod model {
 use model::configurations::{self, Configuration, Size};
 use model::search::explore;
 
-fn check(configuration: impl Fn(Size) -> Configuration) {
+fn model_check(configuration: impl Fn(Size) -> Configuration) {
     let size = match std::env::var("MODEL").as_deref() {
         Err(_) => Size::Small,
         Ok("large") => Size::Large,
@@ -44,7 +44,7 @@ fn check(configuration: impl Fn(Size) -> Configuration) {
     let Configuration { name, mut cluster, prologue, sights, states_min } = configuration(size);
     let other_bounds = std::env::var("MODEL_BOUNDS").ok();
     if let Some(others) = &other_bounds {
-        cluster.bounds.set(others).unwrap_or_else(|why| panic!("MODEL_BOUNDS: {why}"));
+        cluster.bounds.apply_overrides(others).unwrap_or_else(|why| panic!("MODEL_BOUNDS: {why}"));
     }
     let report = explore(&cluster, prologue);
     println!(
@@ -58,14 +58,14 @@ fn check(configuration: impl Fn(Size) -> Configuration) {
         report.parts[1],
         report.parts[2],
         report.bytes >> 20,
-        report.collision(),
+        report.collision_probability(),
         report.twins.0,
         report.twins.1,
     );
     if let Some(broken) = &report.broken {
         panic!("{name}: {}\n{}", broken.what, broken.path.join("\n"));
     }
-    let missing: Vec<_> = sights.iter().filter(|&&sight| !report.saw(sight)).collect();
+    let missing: Vec<_> = sights.iter().filter(|&&sight| !report.covered(sight)).collect();
     if other_bounds.is_some() {
         return println!("{name}: never seen: {missing:?}");
     }
@@ -77,67 +77,67 @@ fn check(configuration: impl Fn(Size) -> Configuration) {
 }
 
 #[test]
-fn e1_elections() {
-    check(configurations::e1_elections);
+fn e1_elections_with_crashes_are_safe() {
+    model_check(configurations::e1_elections);
 }
 
 #[test]
-fn e2_replication() {
-    check(configurations::e2_replication);
+fn e2_replication_with_loss_and_torn_write_is_safe() {
+    model_check(configurations::e2_replication);
 }
 
 #[test]
-fn e3_joint_change() {
-    check(configurations::e3_joint_change);
+fn e3_joint_consensus_change_is_safe() {
+    model_check(configurations::e3_joint_change);
 }
 
 #[test]
-fn e4_snapshot() {
-    check(configurations::e4_snapshot);
+fn e4_snapshot_racing_with_log_is_safe() {
+    model_check(configurations::e4_snapshot);
 }
 
 #[test]
-fn e5_transfer() {
-    check(configurations::e5_transfer);
+fn e5_leadership_transfer_is_safe() {
+    model_check(configurations::e5_transfer);
 }
 
 #[test]
-fn e6_reads() {
-    check(configurations::e6_reads);
+fn e6_reads_across_leader_change_are_fresh() {
+    model_check(configurations::e6_reads);
 }
 
 #[test]
-fn e6_reads_that_confirm() {
-    check(configurations::e6_reads_that_confirm);
+fn e6_reads_confirmed_by_request_are_fresh() {
+    model_check(configurations::e6_reads_confirmed_by_request);
 }
 
 #[test]
-fn e7_disk() {
-    check(configurations::e7_disk);
+fn e7_reordered_write_receipts_are_safe() {
+    model_check(configurations::e7_reordered_receipts);
 }
 
 #[test]
-fn e8_again() {
-    check(configurations::e8_again);
+fn e8_stale_reply_to_reelected_leader_is_safe() {
+    model_check(configurations::e8_reelected_leader);
 }
 
 #[test]
-fn e9_number_again() {
-    check(configurations::e9_number_again);
+fn e9_node_id_reuse_is_safe() {
+    model_check(configurations::e9_node_id_reuse);
 }
 
 #[test]
-fn e10_replaced_node_returns() {
-    check(configurations::e10_replaced_node_returns);
+fn e10_return_of_replaced_node_is_safe() {
+    model_check(configurations::e10_return_of_replaced_node_is_safe);
 }
 
 /// Counted by number, the vote of the old node elects a leader that lacks a committed entry.
 #[test]
-fn e10_without_origins_breaks_safety() {
+fn e10_without_origin_check_breaks_election_safety() {
     let Configuration { mut cluster, prologue, .. } =
-        configurations::e10_replaced_node_returns(Size::Small);
+        configurations::e10_return_of_replaced_node_is_safe(Size::Small);
     cluster.tells_origin = false;
-    cluster.bounds.set("proposal=0 read=0").expect("these are bounds");
+    cluster.bounds.apply_overrides("proposal=0 read=0").expect("these are bounds");
     let broken = explore(&cluster, prologue).broken.expect("an invariant breaks");
     let path = broken.path.join("\n");
     assert!(broken.what.starts_with("Election Safety"), "{}\n{path}", broken.what);

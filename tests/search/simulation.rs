@@ -19,7 +19,7 @@ mod leaderboard;
 use std::io::Write as _;
 use std::process::Command;
 
-use leaderboard::Voters;
+use leaderboard::VotingWorkload;
 use raft_sim::campaign::{Broken, Campaign, Failure};
 use raft_sim::shrink::{Shrinking, shrink};
 use raft_sim::simulation::{Listener, Plan, Report, Watch, simulate};
@@ -33,19 +33,19 @@ const LINES_SHOWN: usize = 80;
 /// How many failures are printed with their reason.
 const FAILURES_SHOWN: usize = 20;
 
-fn number_from(variable: &str) -> Option<u64> {
+fn env_number(variable: &str) -> Option<u64> {
     let value = std::env::var(variable).ok()?;
     Some(value.parse().unwrap_or_else(|_| panic!("{variable}={value} is not a number")))
 }
 
 fn run(plan: &Plan, watch: Watch) -> Report {
-    simulate(plan, Voters::of_seed(plan.seed), watch)
+    simulate(plan, VotingWorkload::from_seed(plan.seed), watch)
 }
 
 #[test]
 fn every_invariant_holds_under_every_seed() {
-    let events = number_from("EVENTS").unwrap_or(EVENTS);
-    if let Some(seed) = number_from("SEED") {
+    let events = env_number("EVENTS").unwrap_or(EVENTS);
+    if let Some(seed) = env_number("SEED") {
         // A closed pipe, as with `head`, is not a failure of the seed.
         let lines: Listener = Box::new(|line| drop(writeln!(std::io::stdout(), "{line}")));
         let watch = Watch { lines: Some(lines), ..Watch::default() };
@@ -54,41 +54,41 @@ fn every_invariant_holds_under_every_seed() {
             writeln!(std::io::stdout(), "{report:#?}\ndigest {:032x}", report.digest);
         return;
     }
-    let first = number_from("FIRST_SEED").unwrap_or(1);
-    let seeds = number_from("SEEDS").unwrap_or(SEEDS);
+    let first = env_number("FIRST_SEED").unwrap_or(1);
+    let seeds = env_number("SEEDS").unwrap_or(SEEDS);
     let last = first.checked_add(seeds.saturating_sub(1));
     assert!(last.is_some(), "FIRST_SEED={first} SEEDS={seeds}: the highest seed is {}", u64::MAX);
-    let stop_at_first = number_from("STOP_AT_FIRST").is_some_and(|it| it != 0);
+    let stop_at_first = env_number("STOP_AT_FIRST").is_some_and(|it| it != 0);
     let campaign = Campaign { stop_at_first, ..Campaign::new(first, seeds, events) };
     let outcome = campaign.run(run, |_| {});
     let per_second = outcome.report.events as f64 / outcome.elapsed.as_secs_f64();
     println!("{} seeds, {per_second:.0} events/s: {:#?}", outcome.seeds, outcome.report);
     for Failure { seed, broken } in outcome.failures.iter().take(FAILURES_SHOWN) {
         println!("seed {seed}: {broken}");
-        println!("  replay: {}", replay(*seed, events));
+        println!("  replay: {}", replay_command(*seed, events));
     }
     if let Some(failure) = outcome.failures.first()
-        && number_from("SHRINK") != Some(0)
+        && env_number("SHRINK") != Some(0)
     {
-        tell_in_short(&Plan::new(failure.seed, events), &failure.broken);
+        shrink_and_print(&Plan::new(failure.seed, events), &failure.broken);
     }
     let failed: Vec<u64> = outcome.failures.iter().map(|failure| failure.seed).collect();
     let named = &failed[..failed.len().min(FAILURES_SHOWN)];
     assert!(failed.is_empty(), "{} of {} seeds failed: {named:?} …", failed.len(), outcome.seeds);
-    check_that_it_was_not_too_easy(&outcome.report, seeds);
+    check_fault_coverage(&outcome.report, seeds);
 }
 
 /// The command that runs a single seed and prints its whole story.
-fn replay(seed: u64, events: u64) -> String {
+fn replay_command(seed: u64, events: u64) -> String {
     format!(
         "SEED={seed} EVENTS={events} cargo test --test simulation every_invariant -- --nocapture"
     )
 }
 
 #[test]
-fn the_command_of_a_failure_runs_the_same_again() {
+fn printed_replay_command_reproduces_run() {
     let (seed, events) = (3, 700);
-    let command = replay(seed, events);
+    let command = replay_command(seed, events);
     let (variables, rest) = command.split_once(" cargo test --test simulation ").expect("ours");
     let variables = variables.split(' ').map(|it| it.split_once('=').expect("NAME=VALUE"));
     // Cargo passes on the arguments before and after `--`.
@@ -104,7 +104,7 @@ fn the_command_of_a_failure_runs_the_same_again() {
 }
 
 /// Shrinks a failing run, and prints its story.
-fn tell_in_short(plan: &Plan, told: &Broken) {
+fn shrink_and_print(plan: &Plan, told: &Broken) {
     let shrinking = shrink(&run, plan, Some(told), SHRINK_RUNS_MAX);
     let Shrinking::Small(story) = shrinking else {
         return println!("{shrinking}");
@@ -140,7 +140,7 @@ const RARE: [(&str, u64); 12] = [
 ];
 
 /// Fails if some event hardly happened: then the run proves nothing about it.
-fn check_that_it_was_not_too_easy(total: &Report, seeds: u64) {
+fn check_fault_coverage(total: &Report, seeds: u64) {
     if seeds < SEEDS {
         return;
     }
@@ -163,7 +163,7 @@ fn check_that_it_was_not_too_easy(total: &Report, seeds: u64) {
 }
 
 #[test]
-fn the_same_seed_does_the_same() {
+fn same_seed_gives_same_report() {
     for seed in 1..=20 {
         let plan = Plan::new(seed, EVENTS);
         assert_eq!(run(&plan, Watch::default()), run(&plan, Watch::default()), "seed {seed}");

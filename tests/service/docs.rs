@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use libtest_mimic::{Failed, Trial};
 
 use crate::must_not_skip;
-use transcript::{Block, blocks};
+use transcript::{Block, parse_blocks};
 
 mod compare;
 mod figures;
@@ -49,37 +49,38 @@ const PLACES: [&str; 17] = [
 pub(crate) fn trials() -> Vec<Trial> {
     let pages = pages();
     let mut trials = vec![
-        Trial::test("docs::commands_that_are_not_run_say_why", {
+        Trial::test("docs::skipped_commands_state_reason", {
             let pages = pages.clone();
-            move || tell_what_is_not_run(&pages)
+            move || report_skipped_commands(&pages)
         }),
-        Trial::test("docs::links_lead_somewhere", {
+        Trial::test("docs::link_targets_exist", {
             let pages = pages.clone();
             move || Ok(links::check(&pages)?)
         }),
-        Trial::test("docs::measured_figures_stand_once", {
+        Trial::test("docs::benchmark_figures_are_not_duplicated", {
             let pages = pages.clone();
             move || Ok(figures::check(&pages)?)
         }),
-        Trial::test("docs::all_commands_are_described", || Ok(reference::check()?)),
-        Trial::test("docs::what_is_watched_is_there", || Ok(monitoring::check()?)),
+        Trial::test("docs::command_reference_is_up_to_date", || Ok(reference::check()?)),
+        Trial::test("docs::alerts_and_dashboard_use_existing_metrics", || Ok(monitoring::check()?)),
     ];
     trials.extend(trouble::trials());
-    trials.push(monitoring::alerts_fire());
-    let lacks_curl = !must_not_skip() && !knows_json("curl");
+    trials.push(monitoring::promtool_trial());
+    let lacks_curl = !must_not_skip() && !supports_json_flag("curl");
     if lacks_curl {
         eprintln!(
             "pages with curl are skipped: curl 7.82 or later is missing (LEADERBOARD_NO_SKIP=1 forbids it)"
         );
     }
     for page in pages {
-        let text = std::fs::read_to_string(root().join(&page)).expect("it was listed just now");
-        let blocks = blocks(&text);
+        let text =
+            std::fs::read_to_string(repo_root().join(&page)).expect("it was listed just now");
+        let blocks = parse_blocks(&text);
         let mut run = blocks.iter().filter(|block| block.not_run.is_none()).peekable();
         if run.peek().is_some() {
             let needs_curl = run.flat_map(|it| &it.commands).any(|it| it.text.contains("curl "));
             let name = format!("docs::{}", page.display());
-            let trial = Trial::test(name, move || Ok(run::page(&root().join(&page))?));
+            let trial = Trial::test(name, move || Ok(run::check_page(&repo_root().join(&page))?));
             trials.push(trial.with_ignored_flag(needs_curl && lacks_curl));
         }
     }
@@ -87,12 +88,12 @@ pub(crate) fn trials() -> Vec<Trial> {
 }
 
 /// Whether this program exists and is new enough for `--json`.
-fn knows_json(curl: &str) -> bool {
+fn supports_json_flag(curl: &str) -> bool {
     let asked = std::process::Command::new(curl).args(["--json", "{}", "--version"]).output();
     asked.is_ok_and(|told| told.status.success())
 }
 
-fn root() -> PathBuf {
+fn repo_root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
 }
 
@@ -100,17 +101,17 @@ fn root() -> PathBuf {
 fn pages() -> Vec<PathBuf> {
     let mut found = Vec::new();
     for place in PLACES {
-        collect(Path::new(place), &mut found);
+        collect_pages(Path::new(place), &mut found);
     }
     found.sort();
     found
 }
 
-fn collect(place: &Path, found: &mut Vec<PathBuf>) {
-    if let Ok(files) = std::fs::read_dir(root().join(place)) {
+fn collect_pages(place: &Path, found: &mut Vec<PathBuf>) {
+    if let Ok(files) = std::fs::read_dir(repo_root().join(place)) {
         for file in files {
             let file = file.expect("a directory that opens can be listed");
-            collect(&place.join(file.file_name()), found);
+            collect_pages(&place.join(file.file_name()), found);
         }
     } else if place.extension().is_some_and(|extension| extension == "md") {
         found.push(place.to_owned());
@@ -118,11 +119,11 @@ fn collect(place: &Path, found: &mut Vec<PathBuf>) {
 }
 
 /// Lists the commands that are not run, so that nobody believes that they are tested.
-fn tell_what_is_not_run(pages: &[PathBuf]) -> Result<(), Failed> {
+fn report_skipped_commands(pages: &[PathBuf]) -> Result<(), Failed> {
     let (mut run, mut not_run) = (0, Vec::new());
     for page in pages {
-        let text = std::fs::read_to_string(root().join(page))?;
-        for Block { line, commands, not_run: reason } in blocks(&text) {
+        let text = std::fs::read_to_string(repo_root().join(page))?;
+        for Block { line, commands, not_run: reason } in parse_blocks(&text) {
             let Some(reason) = reason else {
                 run += commands.len();
                 continue;

@@ -13,11 +13,11 @@ use std::time::Duration;
 use libtest_mimic::Trial;
 use tokio::time::{Instant, sleep};
 
-use crate::Running;
+use crate::TestFuture;
 use crate::real::Result;
 use crate::real::client::{Client, Outcome, Vote};
 use crate::real::cluster::Cluster;
-use crate::real::polling::{PATIENCE, Polling};
+use crate::real::polling::{POLL_TIMEOUT, Polling};
 use order::Change;
 use strace::Call;
 
@@ -32,21 +32,21 @@ const PLAYER: &str = "alice";
 const SOCKET_CALLS: &str = "read,readv,recvfrom,recvmsg,write,writev,sendto,sendmsg";
 
 pub(crate) fn trials() -> Vec<Trial> {
-    let missing = strace::missing();
+    let missing = strace::skip_reason();
     if let Some(missing) = &missing {
         eprintln!("tests of durability skipped: {missing}");
     }
     let skipped = missing.is_some();
     let trials = vec![
-        trial("a_failed_sync_ends_the_node", |keep| Box::pin(a_failed_sync_ends_the_node(keep))),
-        trial("no_answer_before_both_disks_have_it", |keep| {
-            Box::pin(no_answer_before_both_disks_have_it(keep))
+        trial("failed_sync_terminates_node", |keep| Box::pin(failed_sync_terminates_node(keep))),
+        trial("response_waits_for_sync_on_both_nodes", |keep| {
+            Box::pin(response_waits_for_sync_on_both_nodes(keep))
         }),
     ];
     trials.into_iter().map(|trial| trial.with_ignored_flag(skipped)).collect()
 }
 
-type Test = for<'a> fn(&'a Path) -> Running<'a>;
+type Test = for<'a> fn(&'a Path) -> TestFuture<'a>;
 
 fn trial(name: &'static str, test: Test) -> Trial {
     crate::trial("durability", name, test)
@@ -54,28 +54,28 @@ fn trial(name: &'static str, test: Test) -> Trial {
 
 /// A sync fails while a cluster of one counts votes. The node ends with exit code 4 and one line
 /// that says why, answers nothing after it, and restarts with all acknowledged votes.
-async fn a_failed_sync_ends_the_node(keep: &Path) -> Result<()> {
+async fn failed_sync_terminates_node(keep: &Path) -> Result<()> {
     let trace = keep.join("trace");
     let calls = format!("{SOCKET_CALLS},{}", order::CALLS);
     // The 25th call in each thread; only the thread that writes the log makes so many.
     let inject = ["-e", "inject=fdatasync:error=EIO:when=25"];
     let under = |_| strace::command(&trace, &calls, &inject);
-    let mut cluster = Cluster::start_under(keep, 1, under).await?;
+    let mut cluster = Cluster::start_with_prefix(keep, 1, under).await?;
     let client = Client::new();
     let mut acknowledged = 0;
     let polling = Polling::start();
     loop {
-        match vote(&client, &cluster, 1).await? {
+        match add_score(&client, &cluster, 1).await? {
             Outcome::Acknowledged => acknowledged += 1,
             // The node does not lead yet.
-            Outcome::NotApplied if acknowledged == 0 => polling.pause_or("no leader").await?,
+            Outcome::NotApplied if acknowledged == 0 => polling.sleep_or_fail("no leader").await?,
             _ => break,
         }
         if acknowledged > 100 {
             return Err("the node outlives its disk".into());
         }
     }
-    let exit_code = cluster.wait_for_end(1).await?;
+    let exit_code = cluster.wait_for_exit(1).await?;
     let log = cluster.log_of(1)?;
     let last_words: Vec<_> = log.lines().filter(|line| line.starts_with("leaderboard: ")).collect();
     let [line] = last_words.as_slice() else {
@@ -87,7 +87,7 @@ async fn a_failed_sync_ends_the_node(keep: &Path) -> Result<()> {
     let calls = strace::parse(&std::fs::read_to_string(&trace)?);
     let failed = calls.iter().find(|call| call.injected).ok_or("no sync failed")?;
     let later = |call: &&Call| call.began > failed.ended;
-    let answers = answers(&calls);
+    let answers = ok_responses(&calls);
     if let Some(answer) = answers.iter().map(|(_, answer)| *answer).find(later) {
         return Err(format!("answered after the failure: {answer:?}").into());
     }
@@ -110,17 +110,17 @@ async fn a_failed_sync_ends_the_node(keep: &Path) -> Result<()> {
 /// Two nodes, so that a majority needs both. Before one of them answers a vote with 200, each must
 /// have written and synced data that came after the vote. So neither does the node answer early,
 /// nor does the other acknowledge entries early.
-async fn no_answer_before_both_disks_have_it(keep: &Path) -> Result<()> {
+async fn response_waits_for_sync_on_both_nodes(keep: &Path) -> Result<()> {
     const VOTES: usize = 100;
     let trace = |id| keep.join(format!("trace-{id}"));
     let calls = format!("{SOCKET_CALLS},{}", order::CALLS);
     let under = |id| strace::command(&trace(id), &calls, &[]);
-    let mut cluster = Cluster::start_under(keep, 2, under).await?;
+    let mut cluster = Cluster::start_with_prefix(keep, 2, under).await?;
     let client = Client::new();
     let mut acknowledged = 0;
-    let (mut node, deadline) = (1, Instant::now() + PATIENCE);
+    let (mut node, deadline) = (1, Instant::now() + POLL_TIMEOUT);
     while acknowledged < VOTES {
-        if vote(&client, &cluster, node).await? == Outcome::Acknowledged {
+        if add_score(&client, &cluster, node).await? == Outcome::Acknowledged {
             acknowledged += 1;
         } else if Instant::now() < deadline {
             // The node does not lead, or no node does yet.
@@ -141,7 +141,7 @@ async fn no_answer_before_both_disks_have_it(keep: &Path) -> Result<()> {
     let disks: Vec<_> = traces.iter().map(|calls| order::changes(calls)).collect();
     let mut answers = 0;
     for calls in &traces {
-        answers += check_answers(calls, &disks)?;
+        answers += check_synced_before_response(calls, &disks)?;
     }
     if answers < acknowledged {
         return Err(format!("{acknowledged} votes, but {answers} answers in the traces").into());
@@ -152,8 +152,8 @@ async fn no_answer_before_both_disks_have_it(keep: &Path) -> Result<()> {
 /// Checks that both disks synced a write between each vote and its answer, and returns the number
 /// of answers. One client sends one vote after the other, so the nodes write hardly anything else
 /// meanwhile: the log marks its end only when it is idle for a while.
-fn check_answers(calls: &[Call], disks: &[Vec<Change>]) -> Result<usize> {
-    let answers = answers(calls);
+fn check_synced_before_response(calls: &[Call], disks: &[Vec<Change>]) -> Result<usize> {
+    let answers = ok_responses(calls);
     for (asked, answer) in &answers {
         let has_it = |disk: &Vec<Change>| {
             let mut since = disk.iter().filter(|change| change.began > *asked);
@@ -168,16 +168,16 @@ fn check_answers(calls: &[Call], disks: &[Vec<Change>]) -> Result<usize> {
 }
 
 /// The answers with 200 to votes, each with the time at which the vote had arrived.
-fn answers(calls: &[Call]) -> Vec<(u64, &Call)> {
+fn ok_responses(calls: &[Call]) -> Vec<(u64, &Call)> {
     let mut answers = Vec::new();
     // The time at which the last vote arrived, by connection.
     let mut asked = BTreeMap::new();
     for call in calls {
-        if call.text().starts_with("POST /add_vote") {
+        if call.first_quoted_arg().starts_with("POST /add_vote") {
             asked.insert(call.file(), call.ended);
-        } else if call.text().starts_with("HTTP/1.1 ")
+        } else if call.first_quoted_arg().starts_with("HTTP/1.1 ")
             && let Some(asked) = asked.remove(call.file())
-            && call.text().starts_with("HTTP/1.1 200")
+            && call.first_quoted_arg().starts_with("HTTP/1.1 200")
         {
             answers.push((asked, call));
         }
@@ -185,9 +185,9 @@ fn answers(calls: &[Call]) -> Vec<(u64, &Call)> {
     answers
 }
 
-async fn vote(client: &Client, cluster: &Cluster, node: usize) -> Result<Outcome> {
+async fn add_score(client: &Client, cluster: &Cluster, node: usize) -> Result<Outcome> {
     let vote = Vote { player: PLAYER.to_owned(), score: 1, key: None };
-    client.vote(cluster.address_of(node), &vote).await
+    client.add_score(cluster.address_of(node), &vote).await
 }
 
 /// The score of the player, once the only node leads again.
@@ -197,7 +197,7 @@ async fn total_after_restart(client: &Client, cluster: &Cluster) -> Result<u64> 
     loop {
         match client.get(cluster.address_of(1), &path).await {
             Ok(ranking) => return Ok(ranking["score"].as_u64().ok_or("no score")?),
-            Err(error) => polling.pause_or(error).await?,
+            Err(error) => polling.sleep_or_fail(error).await?,
         }
     }
 }

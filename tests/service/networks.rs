@@ -6,51 +6,65 @@
 //! missing they are skipped with one line.
 //! `cargo test --test service networks:: -- --nocapture`
 
+use faults::World;
 use libtest_mimic::{Failed, Trial};
 
-use crate::Running;
+use crate::TestFuture;
 use crate::real::cluster::ELECTION_TIMEOUT_VARIABLE;
-use faults::World;
 
 mod faults;
 pub(crate) mod load;
-mod wires;
+mod netns;
 
 pub(crate) fn trials() -> Vec<Trial> {
-    let missing = if wires::is_inside() { None } else { wires::missing() };
+    let missing = if netns::is_in_namespace() { None } else { netns::skip_reason() };
     if let Some(missing) = &missing {
         eprintln!("tests with networks skipped: {missing}");
     }
     let trials = [
-        trial("the_leader_is_unplugged", |it| Box::pin(faults::the_leader_is_unplugged(it))),
-        trial("the_leader_is_mute", |it| Box::pin(faults::the_leader_is_mute(it))),
-        trial("the_leader_is_deaf", |it| Box::pin(faults::the_leader_is_deaf(it))),
-        trial("one_link_is_cut", |it| Box::pin(faults::one_link_is_cut(it))),
-        trial("a_link_flaps", |it| Box::pin(faults::a_link_flaps(it))),
-        trial("a_follower_has_a_slow_link", |it| Box::pin(faults::a_follower_has_a_slow_link(it))),
-        trial("nodes_are_killed_and_restarted", |it| {
-            Box::pin(faults::nodes_are_killed_and_restarted(it))
+        trial("isolated_leader_is_replaced", |it| {
+            Box::pin(faults::isolated_leader_is_replaced(it))
         }),
-        trial("the_leader_stands_still", |it| Box::pin(faults::the_leader_stands_still(it))),
+        trial("leader_unable_to_send_is_replaced", |it| {
+            Box::pin(faults::leader_unable_to_send_is_replaced(it))
+        }),
+        trial("leader_unable_to_receive_is_replaced", |it| {
+            Box::pin(faults::leader_unable_to_receive_is_replaced(it))
+        }),
+        trial("one_cut_link_causes_at_most_one_election", |it| {
+            Box::pin(faults::one_cut_link_causes_at_most_one_election(it))
+        }),
+        trial("follower_recovers_from_flapping_link", |it| {
+            Box::pin(faults::follower_recovers_from_flapping_link(it))
+        }),
+        trial("slow_follower_link_does_not_slow_cluster", |it| {
+            Box::pin(faults::slow_follower_link_does_not_slow_cluster(it))
+        }),
+        trial("rapid_kills_and_restarts_stay_linearizable", |it| {
+            Box::pin(faults::rapid_kills_and_restarts_stay_linearizable(it))
+        }),
+        trial("paused_leader_serves_no_stale_reads", |it| {
+            Box::pin(faults::paused_leader_serves_no_stale_reads(it))
+        }),
     ];
     trials.into_iter().map(|trial| trial.with_ignored_flag(missing.is_some())).collect()
 }
 
-type Trouble = for<'a> fn(&'a mut World) -> Running<'a>;
+type FaultScenario = for<'a> fn(&'a mut World) -> TestFuture<'a>;
 
 /// A test in namespaces of its own, for which this program starts itself again.
-fn trial(name: &'static str, trouble: Trouble) -> Trial {
-    if wires::is_inside() {
+fn trial(name: &'static str, trouble: FaultScenario) -> Trial {
+    if netns::is_in_namespace() {
         return crate::trial("networks", name, move |keep| {
-            Box::pin(faults::under_load(keep, async move |world| trouble(world).await))
+            Box::pin(faults::run_under_load(keep, async move |world| trouble(world).await))
         });
     }
     // Here the two other nodes must never miss each other, and a busy machine delays them too.
-    let patience =
-        (name == "a_follower_has_a_slow_link").then_some((ELECTION_TIMEOUT_VARIABLE, "1s"));
+    let patience = (name == "slow_follower_link_does_not_slow_cluster")
+        .then_some((ELECTION_TIMEOUT_VARIABLE, "1s"));
     let name = format!("networks::{name}");
     Trial::test(name.clone(), move || {
-        let run = wires::inside()
+        let run = netns::namespaced_command()
             .and_then(|mut it| Ok(it.args([&name, "--exact"]).envs(patience).output()?));
         let output = run.map_err(Failed::from)?;
         let [said, errors] = [&output.stdout, &output.stderr].map(|it| String::from_utf8_lossy(it));

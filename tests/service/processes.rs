@@ -9,7 +9,7 @@ use std::path::Path;
 use libtest_mimic::Trial;
 
 use crate::real::cluster::Cluster;
-use crate::{Running, must_not_skip};
+use crate::{TestFuture, must_not_skip};
 
 pub(crate) mod chaos;
 mod clocks;
@@ -24,57 +24,55 @@ const GROUP: &str = "processes";
 
 pub(crate) fn trials() -> Vec<Trial> {
     let mut trials = vec![
-        trial("no_acknowledged_score_is_lost_and_none_counts_twice", |cluster, _| {
-            Box::pin(chaos::no_acknowledged_score_is_lost_and_none_counts_twice(cluster))
+        trial("acknowledged_scores_count_once_despite_kills", |cluster, _| {
+            Box::pin(chaos::acknowledged_scores_count_once_despite_kills(cluster))
         }),
-        trial("each_score_counts_once_whatever_a_board_does_with_it", |cluster, _| {
-            Box::pin(operators::each_score_counts_once_whatever_a_board_does_with_it(cluster))
+        trial("scores_count_once_on_every_board_kind", |cluster, _| {
+            Box::pin(operators::scores_count_once_on_every_board_kind(cluster))
         }),
-        trial("everything_killed_at_once_comes_back", |cluster, _| {
-            Box::pin(chaos::everything_killed_at_once_comes_back(cluster))
+        trial("killing_all_nodes_loses_no_scores", |cluster, _| {
+            Box::pin(chaos::killing_all_nodes_loses_no_scores(cluster))
         }),
-        trial("a_rolling_restart_fails_no_request", |cluster, _| {
-            Box::pin(rolling::a_rolling_restart_fails_no_request(cluster))
+        trial("rolling_restart_fails_no_request", |cluster, _| {
+            Box::pin(rolling::rolling_restart_fails_no_request(cluster))
         }),
-        trial("all_members_are_replaced_one_by_one", |cluster, keep| {
-            Box::pin(replaced::all_members_are_replaced_one_by_one(cluster, keep))
+        trial("replacing_all_members_stays_linearizable", |cluster, keep| {
+            Box::pin(replaced::replacing_all_members_stays_linearizable(cluster, keep))
         }),
-        trial_of(5, "members_are_replaced_under_their_own_numbers", |cluster, _| {
-            Box::pin(moved::members_are_replaced_under_their_own_numbers(cluster))
+        trial_with_nodes(5, "members_are_replaced_under_same_ids", |cluster, _| {
+            Box::pin(moved::members_are_replaced_under_same_ids(cluster))
         }),
-        trial("everything_is_restarted_at_other_addresses", |cluster, _| {
-            Box::pin(moved::everything_is_restarted_at_other_addresses(cluster))
+        trial("cluster_restarts_at_new_addresses", |cluster, _| {
+            Box::pin(moved::cluster_restarts_at_new_addresses(cluster))
         }),
-        trial("directories_of_the_first_release_are_upgraded", |cluster, _| {
-            Box::pin(moved::directories_are_upgraded(cluster, 2))
+        trial("format_2_directories_are_upgraded", |cluster, _| {
+            Box::pin(moved::check_upgrade_from(cluster, 2))
         }),
-        trial("directories_of_the_second_release_are_upgraded", |cluster, _| {
-            Box::pin(moved::directories_are_upgraded(cluster, 3))
+        trial("format_3_directories_are_upgraded", |cluster, _| {
+            Box::pin(moved::check_upgrade_from(cluster, 3))
         }),
-        trial("backup_after_all_directories_are_deleted_has_every_score", |cluster, keep| {
-            Box::pin(deleted::backup_after_all_directories_are_deleted_has_every_score(
-                cluster, keep,
-            ))
+        trial("backup_after_deleting_all_directories_is_complete", |cluster, keep| {
+            Box::pin(deleted::backup_after_deleting_all_directories_is_complete(cluster, keep))
         }),
-        trial("one_directory_is_for_one_node", |cluster, keep| {
-            Box::pin(refusals::one_directory_is_for_one_node(cluster, keep))
+        trial("data_directory_rejects_second_node", |cluster, keep| {
+            Box::pin(refusals::data_directory_rejects_second_node(cluster, keep))
         }),
-        trial("a_damaged_log_is_repaired_and_a_lost_vote_refused", |cluster, keep| {
-            Box::pin(refusals::a_damaged_log_is_repaired_and_a_lost_vote_refused(cluster, keep))
+        trial("damaged_log_is_repaired_but_lost_vote_is_fatal", |cluster, keep| {
+            Box::pin(refusals::damaged_log_is_repaired_but_lost_vote_is_fatal(cluster, keep))
         }),
-        trial("a_flood_of_strangers_takes_no_memory", |cluster, keep| {
-            Box::pin(refusals::a_flood_of_strangers_takes_no_memory(cluster, keep))
+        trial("garbage_connection_flood_keeps_memory_bounded", |cluster, keep| {
+            Box::pin(refusals::garbage_connection_flood_keeps_memory_bounded(cluster, keep))
         }),
-        trial("strangers_on_the_raft_port_change_nothing", |cluster, keep| {
-            Box::pin(refusals::strangers_on_the_raft_port_change_nothing(cluster, keep))
+        trial("raft_port_rejects_garbage_and_foreign_nodes", |cluster, keep| {
+            Box::pin(refusals::raft_port_rejects_garbage_and_foreign_nodes(cluster, keep))
         }),
     ];
-    if clocks::library().is_some() || must_not_skip() {
-        trials.push(crate::trial(GROUP, "one_clock_that_is_ahead_moves_no_day", |keep| {
-            Box::pin(clocks::one_clock_that_is_ahead_moves_no_day(keep))
+    if clocks::find_libfaketime().is_some() || must_not_skip() {
+        trials.push(crate::trial(GROUP, "one_fast_clock_does_not_advance_day", |keep| {
+            Box::pin(clocks::one_fast_clock_does_not_advance_day(keep))
         }));
-        trials.push(crate::trial(GROUP, "days_that_stand_still_are_put_right", |keep| {
-            Box::pin(clocks::days_that_stand_still_are_put_right(keep))
+        trials.push(crate::trial(GROUP, "reset_time_recovers_from_all_clocks_ahead", |keep| {
+            Box::pin(clocks::reset_time_recovers_from_all_clocks_ahead(keep))
         }));
     } else {
         eprintln!(
@@ -84,18 +82,18 @@ pub(crate) fn trials() -> Vec<Trial> {
     trials
 }
 
-type Test = for<'a> fn(&'a mut Cluster, &'a Path) -> Running<'a>;
+type Test = for<'a> fn(&'a mut Cluster, &'a Path) -> TestFuture<'a>;
 
 /// Gives a test its own cluster of three, and a directory for the logs of its processes.
 fn trial(name: &'static str, test: Test) -> Trial {
-    trial_of(3, name, test)
+    trial_with_nodes(3, name, test)
 }
 
 /// Like [`trial`], with this many nodes.
-fn trial_of(nodes: usize, name: &'static str, test: Test) -> Trial {
+fn trial_with_nodes(nodes: usize, name: &'static str, test: Test) -> Trial {
     crate::trial(GROUP, name, move |keep| {
         Box::pin(async move {
-            let mut cluster = Cluster::start_under(keep, nodes, |_| Vec::new()).await?;
+            let mut cluster = Cluster::start_with_prefix(keep, nodes, |_| Vec::new()).await?;
             test(&mut cluster, keep).await
         })
     })

@@ -51,13 +51,13 @@ fn main() -> ExitCode {
     libtest_mimic::run(&arguments, trials.into_iter().map(|(_, trial)| trial).collect()).exit_code()
 }
 
-type Running<'a> = Pin<Box<dyn Future<Output = real::Result<()>> + 'a>>;
+type TestFuture<'a> = Pin<Box<dyn Future<Output = real::Result<()>> + 'a>>;
 
 /// A test with a directory for the logs of its processes, and whatever else explains a failure.
 fn trial(
     group: &'static str,
     name: &'static str,
-    test: impl for<'a> Fn(&'a Path) -> Running<'a> + Send + 'static,
+    test: impl for<'a> Fn(&'a Path) -> TestFuture<'a> + Send + 'static,
 ) -> Trial {
     Trial::test(format!("{group}::{name}"), move || {
         let keep = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(group).join(name);

@@ -37,7 +37,7 @@ impl Cluster {
         let members = [1, 2, 3].map(|id| Member::new(id, settings, &log)).into();
         let mut cluster = Self { members, settings };
         cluster.members[0].node.campaign().expect("may campaign");
-        cluster.settle();
+        cluster.run_until_idle();
         assert_eq!(cluster.members[0].node.raft.state, StateRole::Leader);
         cluster
     }
@@ -61,7 +61,7 @@ impl Cluster {
                 leader.step(proposal).expect("the leader takes proposals");
             }
         }
-        self.settle();
+        self.run_until_idle();
     }
 
     /// The state of the state machines. Panics if the nodes have applied or stored different
@@ -82,13 +82,13 @@ impl Cluster {
         leader
     }
 
-    fn settle(&mut self) {
+    fn run_until_idle(&mut self) {
         let mut sent = Vec::new();
         let mut busy = true;
         while busy {
             busy = false;
             for place in 0..self.members.len() {
-                busy |= self.members[place].act(&mut sent);
+                busy |= self.members[place].poll_until_idle(&mut sent);
                 for message in sent.drain(..) {
                     let to = usize::try_from(message.to - 1).expect("one of three");
                     self.members[to].inbox.push(message);
@@ -117,7 +117,7 @@ impl Member {
     }
 
     /// Processes all messages and outputs until the node has nothing more to do.
-    fn act(&mut self, sent: &mut Vec<Message>) -> bool {
+    fn poll_until_idle(&mut self, sent: &mut Vec<Message>) -> bool {
         let mut busy = !self.inbox.is_empty();
         for message in self.inbox.drain(..) {
             self.node.step(message).expect("a member's message");

@@ -65,7 +65,7 @@ pub async fn clients(members: &[SocketAddr], count: usize) -> Result<Vec<Connect
 }
 
 impl Client for Connection {
-    async fn ask(&mut self, work: Work, name: &str) -> Result<(), Failure> {
+    async fn run_load(&mut self, work: Work, name: &str) -> Result<(), Failure> {
         let key = name.as_bytes().to_vec();
         match work {
             Work::Write => {

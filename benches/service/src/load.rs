@@ -34,7 +34,7 @@ pub fn name(dice: &mut fastrand::Rng) -> String {
 /// A client with its connection.
 pub trait Client {
     /// Sends a request and waits for the answer.
-    fn ask(&mut self, work: Work, name: &str) -> impl Future<Output = Result<(), Failure>>;
+    fn run_load(&mut self, work: Work, name: &str) -> impl Future<Output = Result<(), Failure>>;
 }
 
 /// The result of a run.
@@ -94,7 +94,7 @@ pub async fn run<C: Client + 'static>(
                 let mut seen = Outcome::default();
                 while begin.elapsed() < time && left.get() > 0 {
                     let asked = Instant::now();
-                    match client.ask(work, &name(&mut dice)).await {
+                    match client.run_load(work, &name(&mut dice)).await {
                         Ok(()) => {
                             seen.latencies.push(asked.elapsed());
                             left.set(left.get().saturating_sub(1));

@@ -67,7 +67,8 @@ async fn main() -> Result<(), Failure> {
     if options.overload {
         let dir = tempfile::tempdir_in(&options.dir)?;
         let (_servers, doors) = ours::start(&options.leaderboard[0], dir.path()).await?;
-        return overload::tell(doors.balancer, &doors.nodes, Duration::from_secs(30)).await;
+        return overload::measure_and_print(doors.balancer, &doors.nodes, Duration::from_secs(30))
+            .await;
     }
     compare_speed(&options).await?;
     if options.writes > 0 && options.at.is_none() {

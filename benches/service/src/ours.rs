@@ -10,13 +10,13 @@ use crate::load::{BATCH_PLAYERS, BATCH_SCORES, Client, Failure, Work};
 use crate::servers::{Servers, free_addresses, listens};
 
 /// The HTTP addresses of the balancer and the nodes.
-pub struct Doors {
+pub struct Endpoints {
     pub balancer: SocketAddr,
     pub nodes: Vec<SocketAddr>,
 }
 
 /// Starts the nodes and the balancer.
-pub async fn start(program: &Path, dir: &Path) -> Result<(Servers, Doors), Failure> {
+pub async fn start(program: &Path, dir: &Path) -> Result<(Servers, Endpoints), Failure> {
     let addresses = free_addresses(7)?;
     let (http, raft, listen) = (&addresses[..3], &addresses[3..6], addresses[6]);
     let list = |addresses: &[SocketAddr]| {
@@ -41,7 +41,7 @@ pub async fn start(program: &Path, dir: &Path) -> Result<(Servers, Doors), Failu
     let arguments = ["balancer".into(), format!("--listen={listen}"), format!("--nodes={nodes}")];
     servers.start("balancer", program, &arguments, dir)?;
     listens(listen).await?;
-    Ok((servers, Doors { balancer: listen, nodes: http.to_vec() }))
+    Ok((servers, Endpoints { balancer: listen, nodes: http.to_vec() }))
 }
 
 /// A connection with one request at a time. It implements HTTP itself to use little processor time,
@@ -115,7 +115,7 @@ fn batch() -> String {
 }
 
 impl Client for Connection {
-    async fn ask(&mut self, work: Work, name: &str) -> Result<(), Failure> {
+    async fn run_load(&mut self, work: Work, name: &str) -> Result<(), Failure> {
         let request = match work {
             Work::Write => post("/add_vote", &format!("{{\"player\":\"{name}\",\"score\":1}}")),
             Work::Batch => post("/v1/boards/default/scores", &batch()),

@@ -16,18 +16,18 @@ const RECOVERY_MAX: Duration = Duration::from_secs(30);
 
 /// Measures the peak, then ten times the clients for `time`, then the recovery, and prints the
 /// results.
-pub async fn tell(
+pub async fn measure_and_print(
     balancer: SocketAddr,
     nodes: &[SocketAddr],
     time: Duration,
 ) -> Result<(), Failure> {
-    let peak = ask(balancer, ENOUGH, time / 3).await?;
+    let peak = run_load(balancer, ENOUGH, time / 3).await?;
     let term = term(nodes[0]).await?;
-    let flood = ask(balancer, ENOUGH * TIMES, time).await?;
+    let flood = run_load(balancer, ENOUGH * TIMES, time).await?;
     let end = Instant::now();
     let usual = peak.quantile(0.5);
     let recovered = loop {
-        let after = ask(balancer, ENOUGH, RECOVERY_SLICE).await?;
+        let after = run_load(balancer, ENOUGH, RECOVERY_SLICE).await?;
         if after.errors() == 0 && after.quantile(0.5) < 1.5 * usual {
             break Some(end.elapsed());
         }
@@ -63,7 +63,7 @@ pub async fn tell(
     Ok(())
 }
 
-async fn ask(balancer: SocketAddr, count: usize, time: Duration) -> Result<Outcome, Failure> {
+async fn run_load(balancer: SocketAddr, count: usize, time: Duration) -> Result<Outcome, Failure> {
     let mut clients = Vec::with_capacity(count);
     for _ in 0..count {
         clients.push(ours::Connection::open(balancer).await?);

@@ -71,7 +71,7 @@ impl Bare {
         thread
     }
 
-    fn go_over(&mut self) {
+    fn roll_over(&mut self) {
         let next = self.next.take().unwrap_or_else(|| self.prepare_next());
         self.file = next.join().expect("there is room");
         self.end = 0;
@@ -80,7 +80,7 @@ impl Bare {
     fn append(&mut self) {
         let bytes = self.batch.len() as u64;
         if self.end + bytes > FILE_BYTES {
-            self.go_over();
+            self.roll_over();
         }
         self.file.write_all_at(&self.batch, self.end).expect("the file is long enough");
         self.file.sync_data().expect("the disk works");
@@ -107,7 +107,7 @@ impl Side for Bare {
     fn run(&mut self, batches: usize, _: usize) -> Cost {
         let bytes = (self.batch.len() * batches) as u64;
         if self.preparing == Preparing::Before && self.end + bytes > FILE_BYTES {
-            self.go_over();
+            self.roll_over();
         }
         let syncs = Cell::new(0);
         let busy = Arc::clone(&self.busy);

@@ -30,9 +30,9 @@ const MINUTE: Duration = Duration::from_secs(60);
 
 /// The same commands as [`Store`], in memory.
 #[derive(Default)]
-struct Memory(Arc<BTreeMap<Bytes, Bytes>>);
+struct MemoryStore(Arc<BTreeMap<Bytes, Bytes>>);
 
-impl StateMachine for Memory {
+impl StateMachine for MemoryStore {
     fn apply(&mut self, entry: &AppliedEntry) -> Bytes {
         // A copy, because the entry shares its memory with others.
         if let Some((key, Some(value))) = store::parse(&entry.command) {
@@ -55,8 +55,8 @@ impl StateMachine for Memory {
 
     fn restore(&self, snapshot: &mut dyn Read) -> Result<Self, RestoreError> {
         let mut values = BTreeMap::new();
-        while let Some(key) = store::read_part(snapshot)? {
-            let value = store::read_part(snapshot)?.ok_or("a key without a value")?;
+        while let Some(key) = store::read_snapshot_field(snapshot)? {
+            let value = store::read_snapshot_field(snapshot)?.ok_or("a key without a value")?;
             values.insert(key.into(), value.into());
         }
         Ok(Self(Arc::new(values)))
@@ -74,7 +74,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
         measure("disk", gibibytes, open).await?;
     }
     if !only("disk") {
-        measure("memory", gibibytes, |_| Ok(Memory::default())).await?;
+        measure("memory", gibibytes, |_| Ok(MemoryStore::default())).await?;
     }
     Ok(())
 }

@@ -45,7 +45,7 @@ struct Options {
 
 type Node = State<RaftHandle<Store>>;
 /// A status for people who use curl.
-type Answer = Result<Vec<u8>, (StatusCode, String)>;
+type HttpResult = Result<Vec<u8>, (StatusCode, String)>;
 
 #[tokio::main]
 async fn main() -> ExitCode {
@@ -77,11 +77,11 @@ async fn run(options: Options) -> Result<(), Box<dyn Error + Send + Sync>> {
     let (node, task) = raft_grpc::start(config, Store::open(&data.join("state.redb"))?).await?;
 
     let add = move |State(node): Node, Path(number): Path<u64>| async move {
-        let id = NodeId::new(number).ok_or_else(no_id)?;
+        let id = NodeId::new(number).ok_or_else(invalid_id)?;
         let address = raft(id).map_err(|why| (StatusCode::BAD_REQUEST, why))?;
-        node.add_member(id, &address.to_string(), MINUTE).await.map_err(refused)?;
-        node.promote(id, MINUTE).await.map_err(refused)?;
-        Answer::Ok(Vec::new())
+        node.add_member(id, &address.to_string(), MINUTE).await.map_err(unavailable)?;
+        node.promote(id, MINUTE).await.map_err(unavailable)?;
+        HttpResult::Ok(Vec::new())
     };
     let routes = Router::new()
         .route("/keys/{key}", get(read).put(write).delete(delete))
@@ -110,36 +110,36 @@ fn address_of(address: IpAddr, base: u16, id: NodeId) -> Result<SocketAddr, Stri
 }
 
 async fn status(State(node): Node) -> Result<String, (StatusCode, String)> {
-    serde_json::to_string_pretty(&node.status()).map_err(refused)
+    serde_json::to_string_pretty(&node.status()).map_err(unavailable)
 }
 
-async fn read(State(node): Node, Path(key): Path<String>) -> Answer {
+async fn read(State(node): Node, Path(key): Path<String>) -> HttpResult {
     let value = node.query(Consistency::Linearizable, |store| store.get(&key)).await;
-    let value = value.map_err(refused)?.map_err(refused)?;
+    let value = value.map_err(unavailable)?.map_err(unavailable)?;
     value.ok_or((StatusCode::NOT_FOUND, "there is no such key\n".to_owned()))
 }
 
-async fn write(State(node): Node, Path(key): Path<String>, value: Bytes) -> Answer {
+async fn write(State(node): Node, Path(key): Path<String>, value: Bytes) -> HttpResult {
     propose(node, store::put(&key, &value)).await
 }
 
-async fn delete(State(node): Node, Path(key): Path<String>) -> Answer {
+async fn delete(State(node): Node, Path(key): Path<String>) -> HttpResult {
     propose(node, store::delete(&key)).await
 }
 
-async fn propose(node: RaftHandle<Store>, command: Vec<u8>) -> Answer {
-    node.propose(command.into()).await.map(|_| Vec::new()).map_err(refused)
+async fn propose(node: RaftHandle<Store>, command: Vec<u8>) -> HttpResult {
+    node.propose(command.into()).await.map(|_| Vec::new()).map_err(unavailable)
 }
 
-async fn remove(State(node): Node, Path(id): Path<u64>) -> Answer {
-    let id = NodeId::new(id).ok_or_else(no_id)?;
-    node.remove_member(id, MINUTE).await.map(|()| Vec::new()).map_err(refused)
+async fn remove(State(node): Node, Path(id): Path<u64>) -> HttpResult {
+    let id = NodeId::new(id).ok_or_else(invalid_id)?;
+    node.remove_member(id, MINUTE).await.map(|()| Vec::new()).map_err(unavailable)
 }
 
-fn refused(why: impl std::fmt::Display) -> (StatusCode, String) {
+fn unavailable(why: impl std::fmt::Display) -> (StatusCode, String) {
     (StatusCode::SERVICE_UNAVAILABLE, format!("{why}\n"))
 }
 
-fn no_id() -> (StatusCode, String) {
+fn invalid_id() -> (StatusCode, String) {
     (StatusCode::BAD_REQUEST, "ids begin at 1\n".to_owned())
 }

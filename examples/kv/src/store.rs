@@ -72,7 +72,7 @@ pub(crate) struct Store {
 impl Store {
     pub(crate) fn open(file: &Path) -> Result<Self, RestoreError> {
         let database = Database::builder().set_cache_size(CACHE_BYTES).create(file)?;
-        let begin = begin(&database)?;
+        let begin = begin_durable_write(&database)?;
         drop((begin.open_table(VALUES)?, begin.open_table(SAVED)?, begin.open_table(CLUSTER)?));
         begin.commit()?;
         Ok(Self {
@@ -84,13 +84,13 @@ impl Store {
     }
 
     /// Another handle to the same database.
-    fn share(&self) -> Self {
+    fn clone_handle(&self) -> Self {
         let (database, file) = (Arc::clone(&self.database), Arc::clone(&self.file));
         Self { database, file, batch: Vec::new(), unsynced: 0 }
     }
 
     /// After a failed write `redb` is unusable until it is opened again, so this asks before.
-    fn check_room(&self, bytes: usize) -> io::Result<()> {
+    fn check_free_space(&self, bytes: usize) -> io::Result<()> {
         let disk = rustix::fs::fstatvfs(&self.file)?;
         let needed = bytes as u64 * 4 + RESERVE_BYTES;
         if disk.f_bavail.saturating_mul(disk.f_frsize) < needed {
@@ -113,7 +113,7 @@ impl Store {
     }
 
     fn save(&self, applied: LogPosition, is_synced: bool) -> Result<(), RestoreError> {
-        let mut change = begin(&self.database)?;
+        let mut change = begin_durable_write(&self.database)?;
         if !is_synced {
             change.set_quick_repair(false);
             change.set_durability(Durability::None);
@@ -138,7 +138,7 @@ fn write_position(change: &WriteTransaction, at: LogPosition) -> Result<(), Rest
 }
 
 /// Begins a change that is synced when it ends, with all earlier ones.
-fn begin(database: &Database) -> Result<WriteTransaction, RestoreError> {
+fn begin_durable_write(database: &Database) -> Result<WriteTransaction, RestoreError> {
     let mut change = database.begin_write()?;
     // Without this, the database would check its whole file after a crash.
     change.set_quick_repair(true);
@@ -154,7 +154,7 @@ impl StateMachine for Store {
     fn end_batch(&mut self, applied: LogPosition) -> io::Result<()> {
         let bytes = self.batch.iter().map(Bytes::len).sum::<usize>() + BATCH_BYTES;
         // The node applies the batch again when there is room.
-        self.check_room(bytes).inspect_err(|_| self.batch.clear())?;
+        self.check_free_space(bytes).inspect_err(|_| self.batch.clear())?;
         // The log has the commands already, so most batches need no sync of their own.
         self.unsynced += bytes;
         let is_due = self.unsynced >= UNSYNCED_MAX;
@@ -167,11 +167,11 @@ impl StateMachine for Store {
     }
 
     fn sync(&self) -> Option<SyncState> {
-        let store = self.share();
+        let store = self.clone_handle();
         let sync = move || -> Result<_, RestoreError> {
             let saved = store.position()?;
             // An empty change syncs all earlier ones as well.
-            begin(&store.database)?.commit()?;
+            begin_durable_write(&store.database)?.commit()?;
             Ok(saved)
         };
         Some(Box::new(move || sync().map_err(io::Error::other)))
@@ -182,9 +182,9 @@ impl StateMachine for Store {
     }
 
     fn save_cluster(&mut self, cluster: DirectoryId) -> io::Result<()> {
-        self.check_room(0)?;
+        self.check_free_space(0)?;
         let save = || -> Result<_, RestoreError> {
-            let change = begin(&self.database)?;
+            let change = begin_durable_write(&self.database)?;
             change.open_table(CLUSTER)?.insert((), cluster.get())?;
             Ok(change.commit()?)
         };
@@ -228,24 +228,24 @@ impl StateMachine for Store {
             snapshot.read_exact(&mut bytes).map(|()| u64::from_be_bytes(bytes))
         };
         let (index, term) = (eight()?, eight()?);
-        let change = begin(&self.database)?;
+        let change = begin_durable_write(&self.database)?;
         change.delete_table(VALUES)?;
         {
             let mut values = change.open_table(VALUES)?;
-            while let Some(key) = read_part(snapshot)? {
-                let value = read_part(snapshot)?.ok_or("a key without a value")?;
-                self.check_room(key.len() + value.len())?;
+            while let Some(key) = read_snapshot_field(snapshot)? {
+                let value = read_snapshot_field(snapshot)?.ok_or("a key without a value")?;
+                self.check_free_space(key.len() + value.len())?;
                 values.insert(&key[..], &value[..])?;
             }
         }
         write_position(&change, LogPosition::new(Term(term), LogIndex(index)))?;
         change.commit()?;
-        Ok(self.share())
+        Ok(self.clone_handle())
     }
 }
 
 /// A key or a value of a snapshot, or `None` at its end.
-pub(crate) fn read_part(from: &mut dyn Read) -> io::Result<Option<Vec<u8>>> {
+pub(crate) fn read_snapshot_field(from: &mut dyn Read) -> io::Result<Option<Vec<u8>>> {
     let mut length = [0; 4];
     if from.read(&mut length[..1])? == 0 {
         return Ok(None);

@@ -39,7 +39,7 @@ fn start(id: u64, data: &Path) -> Node {
 }
 
 /// The status and the body of the answer, if there is one.
-fn ask(id: u64, method: &str, path: &str, body: &str) -> Option<(u16, String)> {
+fn request(id: u64, method: &str, path: &str, body: &str) -> Option<(u16, String)> {
     let mut stream = TcpStream::connect((address(), 9000 + id as u16)).ok()?;
     stream.set_read_timeout(Some(Duration::from_secs(10))).ok()?;
     let length = body.len();
@@ -55,10 +55,10 @@ fn ask(id: u64, method: &str, path: &str, body: &str) -> Option<(u16, String)> {
 }
 
 /// Asks these nodes in turn until one answers with a success. A repeated command has no second effect.
-fn insist(nodes: &[u64], method: &str, path: &str, body: &str) -> String {
+fn retry_until_success(nodes: &[u64], method: &str, path: &str, body: &str) -> String {
     let deadline = Instant::now() + Duration::from_secs(60);
     for id in nodes.iter().cycle() {
-        match ask(*id, method, path, body) {
+        match request(*id, method, path, body) {
             Some((200, answer)) => return answer,
             other => assert!(Instant::now() < deadline, "{method} {path} at node {id}: {other:?}"),
         }
@@ -73,13 +73,13 @@ fn acknowledged_values_survive_killed_processes() {
     let directory = tempfile::tempdir().unwrap();
     let mut nodes: Vec<Node> = (1..=3).map(|id| start(id, directory.path())).collect();
     let all = [1, 2, 3];
-    insist(&all, "PUT", "/keys/color", "blue");
+    retry_until_success(&all, "PUT", "/keys/color", "blue");
     let (written, is_over) = (AtomicU64::new(0), AtomicBool::new(false));
     std::thread::scope(|scope| {
         scope.spawn(|| {
             while !is_over.load(Ordering::Relaxed) {
                 let key = written.load(Ordering::Relaxed);
-                insist(&all, "PUT", &format!("/keys/{key}"), &key.to_string());
+                retry_until_success(&all, "PUT", &format!("/keys/{key}"), &key.to_string());
                 written.store(key + 1, Ordering::Relaxed);
             }
         });
@@ -95,23 +95,26 @@ fn acknowledged_values_survive_killed_processes() {
                 std::thread::sleep(Duration::from_millis(5));
             }
             *node = start(id, directory.path());
-            insist(&[id], "GET", "/keys/color", "");
+            retry_until_success(&[id], "GET", "/keys/color", "");
         }
         is_over.store(true, Ordering::Relaxed);
     });
     for id in all {
-        assert_eq!(insist(&[id], "GET", "/keys/color", ""), "blue");
+        assert_eq!(retry_until_success(&[id], "GET", "/keys/color", ""), "blue");
         for key in 0..written.load(Ordering::Relaxed) {
-            assert_eq!(insist(&[id], "GET", &format!("/keys/{key}"), ""), key.to_string());
+            assert_eq!(
+                retry_until_success(&[id], "GET", &format!("/keys/{key}"), ""),
+                key.to_string()
+            );
         }
-        assert!(insist(&[id], "GET", "/metrics", "").contains("raft_commit_index"));
-        let status = insist(&[id], "GET", "/status", "");
+        assert!(retry_until_success(&[id], "GET", "/metrics", "").contains("raft_commit_index"));
+        let status = retry_until_success(&[id], "GET", "/status", "");
         let status: serde_json::Value = serde_json::from_str(&status).unwrap();
         assert_eq!(status["raft"]["id"], id);
         assert_eq!(status["raft"]["membership"]["voters"], serde_json::json!([1, 2, 3]));
     }
-    insist(&all, "DELETE", "/keys/color", "");
-    assert_eq!(ask(3, "GET", "/keys/color", "").unwrap().0, 404);
+    retry_until_success(&all, "DELETE", "/keys/color", "");
+    assert_eq!(request(3, "GET", "/keys/color", "").unwrap().0, 404);
 }
 
 #[test]
@@ -120,7 +123,8 @@ fn start_with_database_of_another_cluster_is_refused() {
     let [ours, theirs] = [(); 2].map(|()| tempfile::tempdir().unwrap());
     for data in [&ours, &theirs] {
         let _nodes = [1, 2, 3].map(|id| start(id, data.path()));
-        let status = || serde_json::from_str(&insist(&[3], "GET", "/status", "")).unwrap();
+        let status =
+            || serde_json::from_str(&retry_until_success(&[3], "GET", "/status", "")).unwrap();
         let has_id = |status: serde_json::Value| {
             let index = |name: &str| status["raft"][name].as_u64();
             !status["cluster_id"].is_null() && index("durable") >= index("commit")
@@ -128,11 +132,11 @@ fn start_with_database_of_another_cluster_is_refused() {
         let deadline = Instant::now() + Duration::from_secs(60);
         while !has_id(status()) {
             assert!(Instant::now() < deadline, "node 3 does not learn the id of its cluster");
-            insist(&[3], "DELETE", "/keys/color", "");
+            retry_until_success(&[3], "DELETE", "/keys/color", "");
         }
         // Node 3 applies this after it has saved the id.
-        insist(&[3], "PUT", "/keys/color", "blue");
-        insist(&[3], "GET", "/keys/color", "");
+        retry_until_success(&[3], "PUT", "/keys/color", "blue");
+        retry_until_success(&[3], "GET", "/keys/color", "");
     }
     let database = |data: &tempfile::TempDir| data.path().join("n3/state.redb");
     std::fs::copy(database(&theirs), database(&ours)).unwrap();

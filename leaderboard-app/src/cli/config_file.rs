@@ -14,7 +14,7 @@ mod paths;
 
 /// The configuration file that the arguments or the environment name, if any. Other mistakes in the
 /// arguments are ignored here.
-pub(super) fn path_in(command: &Command, args: &[OsString]) -> Option<PathBuf> {
+pub(super) fn find_config_path(command: &Command, args: &[OsString]) -> Option<PathBuf> {
     let matches = command.clone().ignore_errors(true).try_get_matches_from(args).ok()?;
     let innermost = matches.subcommand().map_or(&matches, |(_, matches)| matches);
     innermost.try_get_one::<PathBuf>("config").ok().flatten().cloned()
@@ -24,7 +24,7 @@ pub(super) fn path_in(command: &Command, args: &[OsString]) -> Option<PathBuf> {
 ///
 /// # Errors
 /// If the file cannot be read, is not TOML, has a key that no option has, or an ambiguous path.
-pub(super) fn with_defaults_of(
+pub(super) fn with_file_defaults(
     mut command: Command,
     path: &Path,
     args: &[OsString],
@@ -96,7 +96,8 @@ fn with_default(
     let flag = key.replace('_', "-");
     let option =
         command.get_arguments().find(|arg| arg.get_long() == Some(&flag) && flag != "config");
-    let (Some(id), Some(texts)) = (option.map(|arg| arg.get_id().clone()), texts(value)) else {
+    let (Some(id), Some(texts)) = (option.map(|arg| arg.get_id().clone()), to_arg_values(value))
+    else {
         report(key.to_owned());
         return command;
     };
@@ -104,7 +105,7 @@ fn with_default(
 }
 
 /// A TOML value as arguments: one for a scalar, several for an array, `key=value` for a table.
-fn texts(value: &Value) -> Option<Vec<String>> {
+fn to_arg_values(value: &Value) -> Option<Vec<String>> {
     let scalar = |value: &Value| match value {
         Value::String(text) => Some(text.clone()),
         Value::Integer(number) => Some(number.to_string()),

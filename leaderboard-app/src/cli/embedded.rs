@@ -7,7 +7,7 @@ use clap::{CommandFactory as _, FromArgMatches as _};
 use leaderboard_app_tools::exit::{BAD_USAGE, Failure};
 use leaderboard_app_tools::output::console;
 
-use super::{Cli, Command, obey, parse_with, variables};
+use super::{Cli, Command, parse_with, run_async, variables};
 
 /// How an embedded command has ended.
 #[derive(Clone, Debug)]
@@ -39,7 +39,7 @@ pub async fn run_embedded(
             return Embedded { exit_code, output: error.to_string() };
         }
     };
-    let (ended, output) = console::capture(obey(&cli, Box::pin(shutdown))).await;
+    let (ended, output) = console::capture(run_async(&cli, Box::pin(shutdown))).await;
     let output = String::from_utf8_lossy(&output).into_owned();
     match ended {
         Ok(()) => Embedded { exit_code: 0, output },
@@ -52,19 +52,19 @@ pub async fn run_embedded(
 fn parse(args: Vec<String>) -> Result<Cli, clap::Error> {
     thread_local! {
         /// Kept, because building the definition takes much longer than parsing with it.
-        static PARSER: RefCell<clap::Command> = RefCell::new(definition());
+        static PARSER: RefCell<clap::Command> = RefCell::new(cli_definition());
     }
     let changes_defaults = args.iter().any(|arg| arg == "node" || arg.starts_with("--config"));
     let args = args.into_iter().map(OsString::from);
     let args: Vec<_> = std::iter::once("leaderboard".into()).chain(args).collect();
     if changes_defaults {
-        return parse_with(definition(), &args);
+        return parse_with(cli_definition(), &args);
     }
     Cli::from_arg_matches(&PARSER.with_borrow_mut(|parser| parser.try_get_matches_from_mut(args))?)
 }
 
-fn definition() -> clap::Command {
-    variables::as_people_set_them(variables::ignored(Cli::command()))
+fn cli_definition() -> clap::Command {
+    variables::with_lenient_env(variables::without_env(Cli::command()))
 }
 
 const fn can_be_embedded(command: &Command) -> bool {

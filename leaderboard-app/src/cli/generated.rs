@@ -39,7 +39,7 @@ pub(super) struct ManArgs {
 }
 
 /// Writes a script for a shell to standard output.
-pub(super) fn completions(args: &CompletionsArgs) {
+pub(super) fn print_completions(args: &CompletionsArgs) {
     let mut script = Vec::new();
     clap_complete::generate(args.shell, &mut command(), "leaderboard", &mut script);
     // If the reader has closed the pipe, it has read enough.
@@ -47,7 +47,7 @@ pub(super) fn completions(args: &CompletionsArgs) {
 }
 
 /// Writes a page for each command.
-pub(super) fn man(args: &ManArgs) -> Result<(), String> {
+pub(super) fn write_man_pages(args: &ManArgs) -> Result<(), String> {
     clap_mangen::generate_to(command(), &args.dir)
         .map_err(|error| format!("{}: {error}", args.dir.display()))
 }

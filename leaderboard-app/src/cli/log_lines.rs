@@ -10,7 +10,7 @@ use std::time::Duration;
 const WAITING_BYTES_MAX: usize = 1 << 20;
 
 /// How long the process may wait at its end until the last lines are written.
-const PATIENCE: Duration = Duration::from_secs(1);
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
 static QUEUE: Mutex<Queue> = Mutex::new(Queue { waiting: Vec::new(), lost: 0, writes: false });
 static CHANGED: Condvar = Condvar::new();
@@ -25,9 +25,9 @@ struct Queue {
 
 /// Accepts whole lines, and never fails.
 #[derive(Clone, Copy)]
-pub(super) struct LogLines;
+pub(super) struct LogWriter;
 
-impl LogLines {
+impl LogWriter {
     /// The writer. The first call starts its thread.
     pub(super) fn start() -> Self {
         static STARTED: Once = Once::new();
@@ -41,13 +41,13 @@ impl LogLines {
     /// Waits until all lines are written, but not for ever.
     pub(super) fn flush() {
         let is_busy = |queue: &mut Queue| queue.writes || !queue.waiting.is_empty();
-        drop(CHANGED.wait_timeout_while(queue(), PATIENCE, is_busy));
+        drop(CHANGED.wait_timeout_while(lock_queue(), FLUSH_TIMEOUT, is_busy));
     }
 }
 
-impl Write for LogLines {
+impl Write for LogWriter {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-        let mut queue = queue();
+        let mut queue = lock_queue();
         if queue.waiting.len() + line.len() <= WAITING_BYTES_MAX {
             queue.waiting.extend_from_slice(line);
             CHANGED.notify_all();
@@ -66,7 +66,7 @@ fn write_lines() {
     loop {
         let is_idle = |queue: &mut Queue| queue.waiting.is_empty();
         let mut waited =
-            CHANGED.wait_while(queue(), is_idle).unwrap_or_else(PoisonError::into_inner);
+            CHANGED.wait_while(lock_queue(), is_idle).unwrap_or_else(PoisonError::into_inner);
         waited.writes = true;
         let (lines, lost) = (std::mem::take(&mut waited.waiting), std::mem::take(&mut waited.lost));
         drop(waited);
@@ -75,12 +75,12 @@ fn write_lines() {
         if lost > 0 {
             tracing::warn!(lost, "log lines were dropped, because they were read too slowly");
         }
-        queue().writes = false;
+        lock_queue().writes = false;
         CHANGED.notify_all();
     }
 }
 
 /// Locks the queue. Every statement leaves it consistent, so a panic elsewhere does no harm.
-fn queue() -> MutexGuard<'static, Queue> {
+fn lock_queue() -> MutexGuard<'static, Queue> {
     QUEUE.lock().unwrap_or_else(PoisonError::into_inner)
 }

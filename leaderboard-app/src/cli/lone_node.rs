@@ -18,41 +18,43 @@ pub(super) fn with_defaults(command: Command, args: &[OsString]) -> Command {
     // An empty variable is a template that nobody has filled in: each machine would found a cluster.
     let is_left_out = |variable| std::env::var_os(variable).is_none();
     let is_alone = !joins
-        && given(node, "id").is_none()
-        && given(node, "peers").is_none()
+        && option_value(node, "id").is_none()
+        && option_value(node, "peers").is_none()
         && ["LEADERBOARD_ID", "LEADERBOARD_PEERS"].into_iter().all(is_left_out);
-    let id = given(node, "id").unwrap_or_else(|| "1".to_owned());
-    let raft = given(node, "raft").unwrap_or_default();
+    let id = option_value(node, "id").unwrap_or_else(|| "1".to_owned());
+    let raft = option_value(node, "raft").unwrap_or_default();
     let or_required = |arg: Arg, default: Option<OsString>| match default {
-        _ if given(node, arg.get_id().as_str()).is_some() => arg,
+        _ if option_value(node, arg.get_id().as_str()).is_some() => arg,
         Some(default) => arg.default_value(default),
         None => arg.required(true),
     };
     command.mut_subcommand("node", |node| {
         node.mut_args(|arg| match arg.get_id().as_str() {
             "id" => or_required(arg, is_alone.then(|| "1".into())),
-            "peers" => or_required(arg, is_alone.then(|| format!("1={}", with_port(&raft)).into())),
+            "peers" => {
+                or_required(arg, is_alone.then(|| format!("1={}", with_nonzero_port(&raft)).into()))
+            }
             "data_dir" => or_required(arg, data_dir(&format!("node-{id}")).map(Into::into)),
             // The nodes that join it later tell each other where it is.
-            "advertise" if is_alone && can_be_reached(&raft) => arg.default_value(raft.clone()),
+            "advertise" if is_alone && is_reachable(&raft) => arg.default_value(raft.clone()),
             _ => arg,
         })
     })
 }
 
 /// The value of an option from the command line, its variable or the configuration file.
-fn given(node: &ArgMatches, option: &str) -> Option<String> {
+fn option_value(node: &ArgMatches, option: &str) -> Option<String> {
     let value = node.try_get_raw(option).ok()??.next()?;
     Some(value.to_string_lossy().into_owned())
 }
 
 /// The address as a valid one: a port that the system chooses is not known yet, and nobody needs it.
-fn with_port(listen: &str) -> String {
+fn with_nonzero_port(listen: &str) -> String {
     listen.strip_suffix(":0").map_or_else(|| listen.to_owned(), |host| format!("{host}:1"))
 }
 
 /// Whether others can connect to the address at which this node listens.
-fn can_be_reached(listen: &str) -> bool {
+fn is_reachable(listen: &str) -> bool {
     let address = listen.parse::<SocketAddr>();
     address
         .map_or(!listen.is_empty(), |address| !address.ip().is_unspecified() && address.port() != 0)

@@ -23,10 +23,10 @@ pub(super) fn raise_limit() {
 
 /// Raises the limit, and lowers `connections_max` if it is still too low for that many clients with
 /// `per_client` descriptors each.
-pub(super) fn fit(connections_max: &mut u32, per_client: u64) {
+pub(super) fn fit_connection_limit(connections_max: &mut u32, per_client: u64) {
     raise_limit();
     let allowed = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
-    let fitting = clients_within(allowed, per_client);
+    let fitting = max_clients(allowed, per_client);
     if fitting < *connections_max {
         let wanted = u64::from(*connections_max) * per_client + OTHERS;
         tracing::warn!(
@@ -40,7 +40,7 @@ pub(super) fn fit(connections_max: &mut u32, per_client: u64) {
 }
 
 /// Under a very low limit, clients get half of it.
-fn clients_within(allowed: u64, per_client: u64) -> u32 {
+fn max_clients(allowed: u64, per_client: u64) -> u32 {
     let for_clients = allowed.saturating_sub(OTHERS).max(allowed / 2);
     u32::try_from(for_clients / per_client).unwrap_or(u32::MAX).max(1)
 }
@@ -50,9 +50,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn clients_under_any_limit_leave_a_reserve() {
+    fn client_limit_leaves_spare_file_descriptors() {
         let limits = [(1024, 1), (1024, 2), (256, 1), (0, 2), (u64::MAX, 2)];
-        let clients = limits.map(|(allowed, per_client)| clients_within(allowed, per_client));
+        let clients = limits.map(|(allowed, per_client)| max_clients(allowed, per_client));
         assert_eq!(clients, [768, 384, 128, 1, u32::MAX]);
     }
 }

@@ -6,7 +6,7 @@ use std::io;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;
 
-use super::log_lines::LogLines;
+use super::log_lines::LogWriter;
 
 /// Listens for signals. The future resolves at the first SIGTERM or SIGINT, and at the end of
 /// standard input if `with_stdin`. A second signal ends the process at once, with exit code 130 or
@@ -18,7 +18,9 @@ use super::log_lines::LogLines;
 ///
 /// # Errors
 /// If the system does not let this process listen for signals.
-pub(super) fn requested(with_stdin: bool) -> io::Result<impl Future<Output = ()> + Send + use<>> {
+pub(super) fn listen_for_signals(
+    with_stdin: bool,
+) -> io::Result<impl Future<Output = ()> + Send + use<>> {
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
     let mut hangup = signal(SignalKind::hangup())?;
@@ -45,7 +47,7 @@ pub(super) fn requested(with_stdin: bool) -> io::Result<impl Future<Output = ()>
             signals += 1;
             if signals > 1 {
                 tracing::warn!("a second signal, {name}: exiting at once");
-                LogLines::flush();
+                LogWriter::flush();
                 std::process::exit(exit_code);
             }
             let _ = asked.try_send(name);

@@ -7,18 +7,18 @@ use clap::error::ErrorKind;
 use super::*;
 use crate::node::NodeArgs;
 
-fn parse_words(words: &str) -> Result<Cli, clap::Error> {
+fn parse_line(words: &str) -> Result<Cli, clap::Error> {
     parse(&words.split_whitespace().map(OsString::from).collect::<Vec<_>>())
 }
 
-fn node_of(words: &str) -> NodeArgs {
-    match parse_words(words).unwrap().command {
+fn parse_node_args(words: &str) -> NodeArgs {
+    match parse_line(words).unwrap().command {
         Command::Node(node) => node.args,
         _ => panic!("asked for a node"),
     }
 }
 
-fn file(content: &str) -> tempfile::NamedTempFile {
+fn temp_config(content: &str) -> tempfile::NamedTempFile {
     let mut file = tempfile::NamedTempFile::new().unwrap();
     file.write_all(content.as_bytes()).unwrap();
     file
@@ -27,45 +27,45 @@ fn file(content: &str) -> tempfile::NamedTempFile {
 const NODE: &str = "leaderboard node --id 2 --data-dir d --peers 1=a:1,2=b:2";
 
 #[test]
-fn the_definition_is_sound() {
+fn clap_definition_is_valid() {
     Cli::command().debug_assert();
 }
 
 #[test]
-fn a_node_without_options_is_a_cluster_of_one() {
-    let args = node_of("leaderboard node");
+fn node_without_options_is_single_node_cluster() {
+    let args = parse_node_args("leaderboard node");
     assert_eq!(args.id.get(), 1);
     assert_eq!(args.peers, [(args.id, "127.0.0.1:7081".to_owned())]);
     assert_eq!(args.advertise.as_deref(), Some("127.0.0.1:7081"));
     assert!(args.data_dir.ends_with("leaderboard/node-1"), "{:?}", args.data_dir);
-    let args = node_of("leaderboard node --raft 127.0.0.1:0 --data-dir d");
+    let args = parse_node_args("leaderboard node --raft 127.0.0.1:0 --data-dir d");
     assert_eq!((&*args.peers[0].1, args.advertise), ("127.0.0.1:1", None), "any port");
     assert_eq!(args.data_dir, PathBuf::from("d"));
-    let file = file("[node]\nid = 3\npeers = ['3=a:1']\n");
-    let args = node_of(&format!("leaderboard node --config {}", file.path().display()));
+    let file = temp_config("[node]\nid = 3\npeers = ['3=a:1']\n");
+    let args = parse_node_args(&format!("leaderboard node --config {}", file.path().display()));
     assert_eq!((args.id.get(), &*args.peers[0].1, args.advertise), (3, "a:1", None));
 }
 
 #[test]
-fn a_node_of_a_cluster_needs_its_id_and_its_peers() {
-    let args = node_of(NODE);
+fn cluster_node_requires_id_and_peers() {
+    let args = parse_node_args(NODE);
     assert_eq!((args.id.get(), args.peers.len()), (2, 2));
     assert_eq!(args.http, "127.0.0.1:8081");
-    let elsewhere = node_of(&NODE.replace("--data-dir d", "")).data_dir;
+    let elsewhere = parse_node_args(&NODE.replace("--data-dir d", "")).data_dir;
     assert!(elsewhere.ends_with("leaderboard/node-2"), "{elsewhere:?}");
     for missing in ["--id 2", "--peers 1=a:1,2=b:2"] {
         for join in ["", "--join"] {
-            let error = parse_words(&format!("{} {join}", NODE.replace(missing, ""))).unwrap_err();
+            let error = parse_line(&format!("{} {join}", NODE.replace(missing, ""))).unwrap_err();
             assert_eq!(error.kind(), ErrorKind::MissingRequiredArgument, "{missing}");
             assert_eq!(error.exit_code(), 2);
             assert!(error.to_string().contains(&missing[..4]), "{error}");
         }
     }
-    assert!(parse_words("leaderboard node --join").is_err());
+    assert!(parse_line("leaderboard node --join").is_err());
 }
 
 #[test]
-fn wrong_values_are_bad_usage() {
+fn invalid_option_values_are_usage_errors() {
     for wrong in [
         "--id 0",
         "--id one",
@@ -90,14 +90,14 @@ fn wrong_values_are_bad_usage() {
             .filter(|part| !flag.ends_with(part.split(' ').next().unwrap()))
             .collect::<Vec<_>>()
             .join(" --");
-        let error = parse_words(&format!("{others} {wrong}")).unwrap_err();
+        let error = parse_line(&format!("{others} {wrong}")).unwrap_err();
         assert_eq!(error.exit_code(), 2, "{wrong}: {error}");
     }
 }
 
 #[test]
-fn a_configuration_file_gives_defaults_and_flags_win() {
-    let file = file(
+fn flags_override_config_file_defaults() {
+    let file = temp_config(
         r#"
         log-format = "json"
         [node]
@@ -114,7 +114,7 @@ fn a_configuration_file_gives_defaults_and_flags_win() {
         "#,
     );
     let path = file.path().display();
-    let cli = parse_words(&format!("leaderboard node --config {path} --http 0.0.0.0:99")).unwrap();
+    let cli = parse_line(&format!("leaderboard node --config {path} --http 0.0.0.0:99")).unwrap();
     assert_eq!(cli.common.log_format, LogFormat::Json);
     let Command::Node(node) = cli.command else { panic!("asked for a node") };
     let args = node.args;
@@ -127,22 +127,25 @@ fn a_configuration_file_gives_defaults_and_flags_win() {
     assert_eq!((args.tls_cert, args.tls_key), (Some(file.path().with_file_name("n2.pem")), None));
     assert!(args.insecure_peers);
     assert_eq!(args.election_timeout.as_millis(), 900);
-    let args = node_of(&format!("leaderboard --config {path} node --id 1 --election-timeout 1s"));
+    let args =
+        parse_node_args(&format!("leaderboard --config {path} node --id 1 --election-timeout 1s"));
     assert_eq!((args.id.get(), args.election_timeout.as_millis()), (1, 1000));
-    let cli = parse_words(&format!("leaderboard balancer --config={path}")).unwrap();
+    let cli = parse_line(&format!("leaderboard balancer --config={path}")).unwrap();
     assert!(matches!(cli.command, Command::Balancer(_)));
-    let cli = parse_words(&format!("leaderboard log dump d --config {path}")).unwrap();
+    let cli = parse_line(&format!("leaderboard log dump d --config {path}")).unwrap();
     assert_eq!(cli.common.log_format, LogFormat::Json);
     assert!(matches!(cli.command, Command::Log(_)));
 }
 
 #[test]
-fn a_node_that_joins_says_so_on_the_command_line_or_in_the_file() {
-    let args = node_of("leaderboard node --id 4 --join --data-dir d --peers 1=a:1 --advertise b:4");
+fn join_options_parse_from_flags_or_config_file() {
+    let args = parse_node_args(
+        "leaderboard node --id 4 --join --data-dir d --peers 1=a:1 --advertise b:4",
+    );
     assert!(args.join && args.advertise.as_deref() == Some("b:4"));
     assert_eq!((args.snapshot_after_bytes, args.trailing_bytes_max), (32 << 20, 16 << 20));
-    assert!(!node_of(NODE).join);
-    let file = file(
+    assert!(!parse_node_args(NODE).join);
+    let file = temp_config(
         r#"
         [node]
         id = 4
@@ -155,15 +158,15 @@ fn a_node_that_joins_says_so_on_the_command_line_or_in_the_file() {
         "#,
     );
     let words = format!("leaderboard node --config {}", file.path().display());
-    let args = node_of(&words);
+    let args = parse_node_args(&words);
     assert!(args.join && args.advertise_http.as_deref() == Some("b:5"));
     assert_eq!((args.snapshot_after_bytes, args.trailing_bytes_max), (2 << 20, 65536));
-    let args = node_of(&format!("{words} --snapshot-after-bytes 3KiB"));
+    let args = parse_node_args(&format!("{words} --snapshot-after-bytes 3KiB"));
     assert_eq!(args.snapshot_after_bytes, 3 << 10);
 }
 
 #[test]
-fn operators_say_what_they_want_and_where() {
+fn admin_commands_validate_arguments() {
     for words in [
         "status",
         "status --watch -o json --endpoints a:1,b:2",
@@ -176,7 +179,7 @@ fn operators_say_what_they_want_and_where() {
         "transfer 2",
         "snapshot --endpoints a:1",
     ] {
-        let parsed = parse_words(&format!("leaderboard {words}"));
+        let parsed = parse_line(&format!("leaderboard {words}"));
         assert!(parsed.is_ok(), "{words}: {}", parsed.unwrap_err());
     }
     for wrong in [
@@ -191,23 +194,23 @@ fn operators_say_what_they_want_and_where() {
         "status --timeout 61s",
         "snapshot --timeout 0s",
     ] {
-        let error = parse_words(&format!("leaderboard {wrong}")).unwrap_err();
+        let error = parse_line(&format!("leaderboard {wrong}")).unwrap_err();
         assert_eq!(error.exit_code(), 2, "{wrong}: {error}");
     }
-    let file = file("[members]\nendpoints = ['a:1', 'b:2']\ntimeout = '1s'\n");
+    let file = temp_config("[members]\nendpoints = ['a:1', 'b:2']\ntimeout = '1s'\n");
     let path = file.path().display();
-    let cli = parse_words(&format!("leaderboard members list --config {path}")).unwrap();
+    let cli = parse_line(&format!("leaderboard members list --config {path}")).unwrap();
     let Command::Client(args) = cli.command else { panic!("asked for members") };
     assert!(format!("{args:?}").contains("timeout: 1s"), "{args:?}");
     for words in ["status", "members list", "members add", "members remove", "transfer", "snapshot"]
     {
-        let help = parse_words(&format!("leaderboard {words} --help")).unwrap_err().to_string();
+        let help = parse_line(&format!("leaderboard {words} --help")).unwrap_err().to_string();
         assert!(help.contains("Example") && help.contains("--endpoints"), "{words}: {help}");
     }
 }
 
 #[test]
-fn a_wrong_configuration_file_is_bad_usage_and_named() {
+fn invalid_or_missing_config_file_is_usage_error() {
     for content in [
         "[node]\nidd = 1",
         "nodes = 3",
@@ -217,20 +220,20 @@ fn a_wrong_configuration_file_is_bad_usage_and_named() {
         "[node]\nconfig = 'other'",
         "not toml",
     ] {
-        let file = file(content);
+        let file = temp_config(content);
         let path = file.path().display();
-        let error = parse_words(&format!("{NODE} --config {path}").replace("--id 2 ", ""));
+        let error = parse_line(&format!("{NODE} --config {path}").replace("--id 2 ", ""));
         let error = error.unwrap_err();
         assert_eq!(error.exit_code(), 2, "{content}: {error}");
     }
-    let error = parse_words(&format!("{NODE} --config /no/such/file")).unwrap_err();
+    let error = parse_line(&format!("{NODE} --config /no/such/file")).unwrap_err();
     assert_eq!(error.exit_code(), 2);
     assert!(error.to_string().contains("/no/such/file"), "{error}");
 }
 
 #[test]
-fn help_is_help_even_beside_a_configuration_file() {
-    let error = parse_words("leaderboard node --help").unwrap_err();
+fn node_help_shows_env_variables_and_defaults() {
+    let error = parse_line("leaderboard node --help").unwrap_err();
     assert_eq!((error.kind(), error.exit_code()), (ErrorKind::DisplayHelp, 0));
     let help = error.to_string();
     for shown in ["LEADERBOARD_DATA_DIR", "[default: 300ms]", "--peers <ID=HOST:PORT,…>"] {

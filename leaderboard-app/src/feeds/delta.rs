@@ -16,12 +16,12 @@ pub(crate) struct Delta<'a> {
     /// Players that are no longer on the list.
     pub(crate) gone: Vec<&'a str>,
     /// Players that are new on the list or have another place, from the top to the bottom.
-    pub(crate) rows: Vec<Arrival<'a>>,
+    pub(crate) rows: Vec<InsertedRow<'a>>,
 }
 
 /// A player who takes a place.
 #[derive(Debug, PartialEq, Eq, Serialize)]
-pub(crate) struct Arrival<'a> {
+pub(crate) struct InsertedRow<'a> {
     /// The number of players before this one.
     pub(crate) at: usize,
     pub(crate) player: &'a str,
@@ -32,19 +32,19 @@ pub(crate) struct Arrival<'a> {
 ///
 /// Places have a fixed order, and are never given twice. So players with the same place on both
 /// lists are in the same order on both, and there is no need to search for common parts.
-pub(crate) fn between<'a>(
+pub(crate) fn diff<'a>(
     before: impl Iterator<Item = (&'a str, Place)>,
     after: &'a [ListedPlayer],
 ) -> Option<Delta<'a>> {
     let mut before: Vec<(&str, Place)> = before.collect();
     let were: HashMap<&str, Place> = before.iter().copied().collect();
     let is_new = |(_, line): &(usize, &ListedPlayer)| were.get(&*line.player) != Some(&line.place);
-    let rows = after.iter().enumerate().filter(is_new).map(|(at, line)| Arrival {
+    let rows = after.iter().enumerate().filter(is_new).map(|(at, line)| InsertedRow {
         at,
         player: &line.player,
         score: line.place.score.get(),
     });
-    let rows: Vec<Arrival<'_>> = rows.collect();
+    let rows: Vec<InsertedRow<'_>> = rows.collect();
     // Nobody is new, and the lists have the same length, so nobody is gone.
     if rows.is_empty() && before.len() == after.len() {
         return None;

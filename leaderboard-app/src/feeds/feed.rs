@@ -16,8 +16,8 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 
 use super::delta;
-use super::list::{List, Missing, Subscription};
-use super::messages::{self, Why};
+use super::list::{NotFound, Subscription, TopList};
+use super::messages::{self, ResyncReason};
 
 /// The pause after a step with a change: there are at most ten per second.
 const STEP: Duration = Duration::from_millis(100);
@@ -38,7 +38,7 @@ pub(crate) type State<'a> = ReadGuard<'a, Leaderboard>;
 
 /// Where a client resumes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Resume {
+pub(crate) enum ResumePoint {
     Nothing,
     /// The list right after this entry, from another node or an earlier connection.
     Elsewhere(LogIndex),
@@ -56,7 +56,7 @@ pub(crate) struct Step {
     /// The list is known to be the same from `since` to `index`.
     since: LogIndex,
     pub(crate) index: LogIndex,
-    list: Arc<List>,
+    list: Arc<TopList>,
     message: Bytes,
     snapshot: OnceLock<Bytes>,
     /// No step follows.
@@ -65,7 +65,7 @@ pub(crate) struct Step {
 
 impl Step {
     /// The first step.
-    fn begin(index: LogIndex, list: List) -> Self {
+    fn initial(index: LogIndex, list: TopList) -> Self {
         Self {
             from: index..=index,
             since: index,
@@ -79,13 +79,13 @@ impl Step {
 
     /// The next step, with a changed list. The old list was valid at least up to `looked`. `None`
     /// if nothing has changed.
-    fn next(&self, looked: LogIndex, index: LogIndex, list: List) -> Option<Self> {
-        let mut next = Self { from: self.since..=looked, ..Self::begin(index, list) };
+    fn next(&self, looked: LogIndex, index: LogIndex, list: TopList) -> Option<Self> {
+        let mut next = Self { from: self.since..=looked, ..Self::initial(index, list) };
         let (before, after) = (&self.list, &next.list);
         next.message = if before.origin == after.origin {
-            messages::delta(index, &delta::between(before.places(), &after.lines)?).into()
+            messages::delta(index, &delta::diff(before.places(), &after.lines)?).into()
         } else {
-            next.restart(Why::from_to(&before.origin, &after.origin))
+            next.resync(ResyncReason::between(&before.origin, &after.origin))
         };
         Some(next)
     }
@@ -104,7 +104,7 @@ impl Step {
     }
 
     /// The last step.
-    fn end(&self, message: Bytes) -> Self {
+    fn terminal(&self, message: Bytes) -> Self {
         Self { message, is_last: true, ..self.bookmark(self.index, None) }
     }
 
@@ -115,7 +115,7 @@ impl Step {
     }
 
     /// The whole list, for clients whose list cannot be updated.
-    fn restart(&self, why: Why) -> Bytes {
+    fn resync(&self, why: ResyncReason) -> Bytes {
         [&messages::resync(why)[..], &self.snapshot()].concat().into()
     }
 }
@@ -143,20 +143,21 @@ impl Feed {
         wanted: Subscription,
         raft: RaftHandle<Leaderboard>,
         state: &State<'_>,
-    ) -> Result<Self, Missing> {
+    ) -> Result<Self, NotFound> {
         let (origin, scores) = wanted.find(state)?;
-        let (index, list) = (state.applied().index, List::of(origin, scores, wanted.rows));
+        let (index, list) =
+            (state.applied().index, TopList::from_scores(origin, scores, wanted.rows));
         Ok(Self {
             wanted,
             raft,
-            step: watch::Sender::new(Arc::new(Step::begin(index, list))),
+            step: watch::Sender::new(Arc::new(Step::initial(index, list))),
             looked: watch::Sender::new(index),
             catch_ups: Mutex::default(),
         })
     }
 
     /// The steps, starting with the current one.
-    pub(crate) fn steps(&self) -> watch::Receiver<Arc<Step>> {
+    pub(crate) fn subscribe(&self) -> watch::Receiver<Arc<Step>> {
         let mut steps = self.step.subscribe();
         steps.mark_changed();
         steps
@@ -168,7 +169,7 @@ impl Feed {
     }
 
     /// Returns when the newest step reflects this entry, which this node has applied.
-    pub(crate) async fn reflects(&self, index: LogIndex) {
+    pub(crate) async fn wait_for_index(&self, index: LogIndex) {
         // The sender lives as long as the feed.
         let _ = self.looked.subscribe().wait_for(|looked| *looked >= index).await;
     }
@@ -196,17 +197,21 @@ impl Feed {
                 },
                 () = sleep_until(quiet_until) => true,
             };
-            let told = match self.state().await.map(|state| self.look(state, &mut digest)) {
+            let told = match self
+                .read_state()
+                .await
+                .map(|state| self.publish_if_changed(state, &mut digest))
+            {
                 Ok(Ok(told)) => told,
                 Ok(Err(missing)) => {
                     let why = messages::resync(missing.into());
-                    return self.end(why.into());
+                    return self.publish_final(why.into());
                 }
                 // The state machine hangs or has failed. The clients continue at another node.
                 Err(_) => return,
             };
             if is_due && !told {
-                let step = self.newest().bookmark(*self.looked.borrow(), self.raft.leader());
+                let step = self.latest_step().bookmark(*self.looked.borrow(), self.raft.leader());
                 self.step.send_replace(Arc::new(step));
             }
             let now = Instant::now();
@@ -217,27 +222,27 @@ impl Feed {
         }
     }
 
-    async fn state(&self) -> Result<State<'_>, ReadError> {
+    async fn read_state(&self) -> Result<State<'_>, ReadError> {
         self.raft.read_within(Consistency::Stale, QUIET_MAX).await
     }
 
-    pub(crate) fn newest(&self) -> Arc<Step> {
+    pub(crate) fn latest_step(&self) -> Arc<Step> {
         Arc::clone(&self.step.borrow())
     }
 
     /// Publishes the next step and returns true if the list has changed. `digest` is that of the
     /// ranking at the last call.
-    pub(crate) fn look(
+    pub(crate) fn publish_if_changed(
         &self,
         state: State<'_>,
         digest: &mut Option<Digest>,
-    ) -> Result<bool, Missing> {
-        let before = self.newest();
+    ) -> Result<bool, NotFound> {
+        let before = self.latest_step();
         let (index, list) = {
             let (origin, scores) = self.wanted.find(&state)?;
             let had = digest.replace(scores.digest());
             let is_same = had == *digest && origin == before.list.origin;
-            let list = (!is_same).then(|| List::of(origin, scores, self.wanted.rows));
+            let list = (!is_same).then(|| TopList::from_scores(origin, scores, self.wanted.rows));
             (state.applied().index, list)
         };
         drop(state);
@@ -250,33 +255,33 @@ impl Feed {
     }
 
     /// Publishes this as the last message.
-    pub(crate) fn end(&self, message: Bytes) {
+    pub(crate) fn publish_final(&self, message: Bytes) {
         self.step.send_if_modified(|step| {
             let goes_on = !step.is_last;
             if goes_on {
-                *step = Arc::new(step.end(message));
+                *step = Arc::new(step.terminal(message));
             }
             goes_on
         });
     }
 
     /// The message that brings a client to this step. `None` if it needs none yet.
-    pub(crate) async fn message_for(&self, had: Resume, step: &Step) -> Option<Bytes> {
+    pub(crate) async fn message_for(&self, had: ResumePoint, step: &Step) -> Option<Bytes> {
         Some(match had {
             _ if step.is_last => step.message.clone(),
-            Resume::Nothing => step.snapshot(),
-            Resume::Impossible => step.restart(Why::TooOld),
-            Resume::Step(had) if step.from.contains(&had) => step.message.clone(),
+            ResumePoint::Nothing => step.snapshot(),
+            ResumePoint::Impossible => step.resync(ResyncReason::TooOld),
+            ResumePoint::Step(had) if step.from.contains(&had) => step.message.clone(),
             // This node has applied that entry too, and will soon publish it.
-            Resume::Elsewhere(had) if had >= step.index => return None,
-            Resume::Step(had) | Resume::Elsewhere(had) => match self.state().await {
-                Ok(state) => self.catch_up(&state, had, step),
-                Err(_) => step.restart(Why::TooOld),
+            ResumePoint::Elsewhere(had) if had >= step.index => return None,
+            ResumePoint::Step(had) | ResumePoint::Elsewhere(had) => match self.read_state().await {
+                Ok(state) => self.cached_catch_up(&state, had, step),
+                Err(_) => step.resync(ResyncReason::TooOld),
             },
         })
     }
 
-    fn catch_up(&self, state: &Leaderboard, from: LogIndex, step: &Step) -> Bytes {
+    fn cached_catch_up(&self, state: &Leaderboard, from: LogIndex, step: &Step) -> Bytes {
         // Every statement leaves the list complete. A task that waits for this lock most likely
         // needs the same message.
         let mut known = self.catch_ups.lock().unwrap_or_else(PoisonError::into_inner);
@@ -284,20 +289,20 @@ impl Feed {
         if let Some(known) = known.iter().find(|known| known.from == from) {
             return known.message.clone();
         }
-        let message = self.work_out(state, from, step);
+        let message = self.compute_catch_up(state, from, step);
         if known.len() < CATCH_UPS_MAX {
             known.push(CatchUp { from, to: step.index, message: message.clone() });
         }
         message
     }
 
-    fn work_out(&self, state: &Leaderboard, from: LogIndex, step: &Step) -> Bytes {
+    fn compute_catch_up(&self, state: &Leaderboard, from: LogIndex, step: &Step) -> Bytes {
         let before = self.wanted.find(state).ok().and_then(|(origin, scores)| {
             let is_same = origin == step.list.origin;
             is_same.then(|| scores.top_at(from, self.wanted.rows)).flatten()
         });
-        let Some(before) = before else { return step.restart(Why::TooOld) };
-        match delta::between(before.into_iter(), &step.list.lines) {
+        let Some(before) = before else { return step.resync(ResyncReason::TooOld) };
+        match delta::diff(before.into_iter(), &step.list.lines) {
             Some(delta) => messages::delta(step.index, &delta).into(),
             None => messages::bookmark(step.index, self.raft.leader()).into(),
         }

@@ -38,7 +38,7 @@ pub(crate) struct SeasonOrigin {
 
 /// There is no such ranking.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Missing {
+pub(crate) enum NotFound {
     Board,
     Season,
 }
@@ -48,12 +48,12 @@ impl Subscription {
     pub(crate) fn find<'a>(
         &self,
         state: &'a Leaderboard,
-    ) -> Result<(RankingId, Scores<'a>), Missing> {
-        let board: Board<'a> = state.board(&self.board).ok_or(Missing::Board)?;
+    ) -> Result<(RankingId, Scores<'a>), NotFound> {
+        let board: Board<'a> = state.board(&self.board).ok_or(NotFound::Board)?;
         let (season, scores) = match &self.season {
             None => (None, board.all_time()),
             Some(name) => {
-                let season = board.season(name).ok_or(Missing::Season)?;
+                let season = board.season(name).ok_or(NotFound::Season)?;
                 let (name, from) = (season.name().to_owned(), season.from());
                 let origin = SeasonOrigin { name, from, is_open: season.is_open() };
                 (Some(origin), season.scores())
@@ -73,14 +73,14 @@ pub(crate) struct ListedPlayer {
 
 /// The first rows of a ranking.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct List {
+pub(crate) struct TopList {
     pub(crate) origin: RankingId,
     pub(crate) lines: Vec<ListedPlayer>,
 }
 
-impl List {
+impl TopList {
     /// The first `rows` of these scores.
-    pub(crate) fn of(origin: RankingId, scores: Scores<'_>, rows: usize) -> Self {
+    pub(crate) fn from_scores(origin: RankingId, scores: Scores<'_>, rows: usize) -> Self {
         let lines = scores.rows_at(0).take(rows).map(|row| ListedPlayer {
             rank: row.rank,
             player: Arc::from(row.player),

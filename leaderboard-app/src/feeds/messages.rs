@@ -6,7 +6,7 @@ use raft_grpc::{LogIndex, NodeId};
 use serde::Serialize;
 
 use super::delta::Delta;
-use super::list::{List, ListedPlayer, Missing, RankingId};
+use super::list::{ListedPlayer, NotFound, RankingId, TopList};
 
 #[derive(Serialize)]
 struct SnapshotEvent<'a> {
@@ -25,7 +25,7 @@ struct Row<'a> {
 }
 
 /// The whole list.
-pub(crate) fn snapshot<'a>(index: LogIndex, list: &'a List) -> Vec<u8> {
+pub(crate) fn snapshot<'a>(index: LogIndex, list: &'a TopList) -> Vec<u8> {
     let row = |line: &'a ListedPlayer| {
         let ListedPlayer { rank, player, place } = line;
         Row { rank: *rank, player, score: place.score.get() }
@@ -38,11 +38,11 @@ pub(crate) fn snapshot<'a>(index: LogIndex, list: &'a List) -> Vec<u8> {
         ranking: list.origin.ranking,
         rows: list.lines.iter().map(row).collect(),
     };
-    event("snapshot", Some(index), &what)
+    encode_event("snapshot", Some(index), &what)
 }
 
 #[derive(Serialize)]
-struct Changes<'a> {
+struct DeltaEvent<'a> {
     index: u64,
     #[serde(flatten)]
     delta: &'a Delta<'a>,
@@ -50,7 +50,7 @@ struct Changes<'a> {
 
 /// The changes since the client's list.
 pub(crate) fn delta(index: LogIndex, delta: &Delta<'_>) -> Vec<u8> {
-    event("delta", Some(index), &Changes { index: index.0, delta })
+    encode_event("delta", Some(index), &DeltaEvent { index: index.0, delta })
 }
 
 #[derive(Serialize)]
@@ -61,13 +61,17 @@ struct Bookmark {
 
 /// Nothing has changed; `leader` is the leader, if this node knows one.
 pub(crate) fn bookmark(index: LogIndex, leader: Option<NodeId>) -> Vec<u8> {
-    event("bookmark", Some(index), &Bookmark { index: index.0, leader: leader.map(NodeId::get) })
+    encode_event(
+        "bookmark",
+        Some(index),
+        &Bookmark { index: index.0, leader: leader.map(NodeId::get) },
+    )
 }
 
 /// Why a client's list cannot be updated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
-pub(crate) enum Why {
+pub(crate) enum ResyncReason {
     /// The client's list is no longer known, or was from another board or season.
     TooOld,
     /// The season is over. If the client follows whichever season is open, the next one follows.
@@ -80,9 +84,9 @@ pub(crate) enum Why {
     SeasonDeleted,
 }
 
-impl Why {
+impl ResyncReason {
     /// Why a list of the first ranking cannot be updated to one of the second.
-    pub(crate) fn from_to(before: &RankingId, after: &RankingId) -> Self {
+    pub(crate) fn between(before: &RankingId, after: &RankingId) -> Self {
         match (before.created, before.ranking) == (after.created, after.ranking) {
             true => Self::SeasonOver,
             false => Self::BoardReplaced,
@@ -90,24 +94,24 @@ impl Why {
     }
 }
 
-impl From<Missing> for Why {
-    fn from(missing: Missing) -> Self {
+impl From<NotFound> for ResyncReason {
+    fn from(missing: NotFound) -> Self {
         match missing {
-            Missing::Board => Self::BoardDeleted,
-            Missing::Season => Self::SeasonDeleted,
+            NotFound::Board => Self::BoardDeleted,
+            NotFound::Season => Self::SeasonDeleted,
         }
     }
 }
 
 #[derive(Serialize)]
 struct Resync {
-    why: Why,
+    why: ResyncReason,
 }
 
 /// The client's list cannot be updated. The event has no id: if the connection breaks after it, the
 /// client still resumes from its old list.
-pub(crate) fn resync(why: Why) -> Vec<u8> {
-    event("resync", None, &Resync { why })
+pub(crate) fn resync(why: ResyncReason) -> Vec<u8> {
+    encode_event("resync", None, &Resync { why })
 }
 
 /// When to reconnect if the connection ends. Clients get different times, so that they do not all
@@ -116,7 +120,7 @@ pub(crate) fn retry(milliseconds: u64) -> Bytes {
     format!("retry: {milliseconds}\n\n").into()
 }
 
-fn event(name: &str, id: Option<LogIndex>, data: &impl Serialize) -> Vec<u8> {
+fn encode_event(name: &str, id: Option<LogIndex>, data: &impl Serialize) -> Vec<u8> {
     let mut bytes = format!("event: {name}\n").into_bytes();
     if let Some(id) = id {
         bytes.extend_from_slice(format!("id: {}\n", id.0).as_bytes());

@@ -9,7 +9,7 @@ use raft_grpc::RaftHandle;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 
 use super::feed::{Feed, State, Step};
-use super::list::{Missing, Subscription};
+use super::list::{NotFound, Subscription};
 
 /// Rankings are updated at full speed if clients follow fewer than this; with more, less often.
 const FEEDS_AT_FULL_SPEED: usize = 64;
@@ -41,28 +41,28 @@ impl Streams {
     }
 
     /// Reserves a slot for one more follower, if there is one.
-    pub(crate) fn place(&self) -> Option<OwnedSemaphorePermit> {
+    pub(crate) fn acquire_slot(&self) -> Option<OwnedSemaphorePermit> {
         Arc::clone(&self.places).try_acquire_owned().ok()
     }
 
-    fn feeds(&self) -> MutexGuard<'_, HashMap<Subscription, Arc<Feed>>> {
+    fn lock_feeds(&self) -> MutexGuard<'_, HashMap<Subscription, Arc<Feed>>> {
         // Every statement leaves the map complete.
         self.feeds.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Follows a ranking. All its followers share one feed.
-    pub(crate) fn follow(
+    pub(crate) fn subscribe(
         self: &Arc<Self>,
         wanted: Subscription,
         state: &State<'_>,
-    ) -> Result<(Arc<Feed>, watch::Receiver<Arc<Step>>), Missing> {
-        let mut feeds = self.feeds();
+    ) -> Result<(Arc<Feed>, watch::Receiver<Arc<Step>>), NotFound> {
+        let mut feeds = self.lock_feeds();
         // A feed that has ended will be removed in a moment.
-        if let Some(feed) = feeds.get(&wanted).filter(|feed| !feed.newest().is_last) {
-            return Ok((Arc::clone(feed), feed.steps()));
+        if let Some(feed) = feeds.get(&wanted).filter(|feed| !feed.latest_step().is_last) {
+            return Ok((Arc::clone(feed), feed.subscribe()));
         }
         let feed = Arc::new(Feed::new(wanted.clone(), self.raft.clone(), state)?);
-        let steps = feed.steps();
+        let steps = feed.subscribe();
         feeds.insert(wanted, Arc::clone(&feed));
         tokio::spawn(RunningFeed { streams: Arc::clone(self), feed: Arc::clone(&feed) }.run());
         Ok((feed, steps))
@@ -70,13 +70,13 @@ impl Streams {
 
     /// The number of rankings that clients follow.
     #[cfg(test)]
-    pub(crate) fn followed(&self) -> usize {
-        self.feeds().len()
+    pub(crate) fn feed_count(&self) -> usize {
+        self.lock_feeds().len()
     }
 
-    fn forget(&self, feed: &Arc<Feed>, only_if_unused: bool) -> bool {
+    fn remove_feed(&self, feed: &Arc<Feed>, only_if_unused: bool) -> bool {
         // Nobody can begin to follow it while this lock is held.
-        let mut feeds = self.feeds();
+        let mut feeds = self.lock_feeds();
         let goes = !only_if_unused || feed.is_unused();
         if goes && feeds.get(&feed.wanted).is_some_and(|known| Arc::ptr_eq(known, feed)) {
             feeds.remove(&feed.wanted);
@@ -96,11 +96,11 @@ impl RunningFeed {
         let Self { streams, feed } = &self;
         let mut stopping = streams.stopping.clone();
         let crowd = || {
-            let more = streams.feeds().len() / FEEDS_AT_FULL_SPEED;
+            let more = streams.lock_feeds().len() / FEEDS_AT_FULL_SPEED;
             u32::try_from(more).unwrap_or(u32::MAX).saturating_add(1)
         };
         tokio::select! {
-            () = feed.run(crowd, || streams.forget(feed, true)) => {}
+            () = feed.run(crowd, || streams.remove_feed(feed, true)) => {}
             _ = stopping.wait_for(|stopping| *stopping) => {}
         }
     }
@@ -108,7 +108,7 @@ impl RunningFeed {
 
 impl Drop for RunningFeed {
     fn drop(&mut self) {
-        self.streams.forget(&self.feed, false);
-        self.feed.end(Bytes::new());
+        self.streams.remove_feed(&self.feed, false);
+        self.feed.publish_final(Bytes::new());
     }
 }

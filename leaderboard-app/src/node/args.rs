@@ -9,7 +9,9 @@ use leaderboard_app_http::byte_size::parse_bytes;
 use leaderboard_app_http::duration::parse_duration;
 use leaderboard_app_http::protection::ProtectionArgs;
 use leaderboard_app_http::threads::Threads;
-use leaderboard_app_tools::peers::{HOST_PORT, member, members, node_id, reachable};
+use leaderboard_app_tools::peers::{
+    HOST_PORT, member_map, parse_member, parse_node_id, parse_peer_address,
+};
 use raft_grpc::{NodeConfig, NodeId, PeerSecurity, TlsFiles};
 
 use super::{NodeError, NodeSettings};
@@ -26,7 +28,7 @@ Examples:
 #[derive(Clone, Debug, clap::Args)]
 pub struct NodeArgs {
     /// This node's number in the cluster, from 1. It never changes [default: 1 without --peers]
-    #[arg(long, env = "LEADERBOARD_ID", value_name = "ID", value_parser = node_id, required = false)]
+    #[arg(long, env = "LEADERBOARD_ID", value_name = "ID", value_parser = parse_node_id, required = false)]
     pub id: NodeId,
     /// Directory for the log and snapshots. Created if missing; no other node may use it [default:
     /// leaderboard/node-ID in $XDG_DATA_HOME or ~/.local/share]
@@ -38,7 +40,7 @@ pub struct NodeArgs {
         env = "LEADERBOARD_HTTP",
         value_name = "HOST:PORT",
         default_value = "127.0.0.1:8081",
-        value_parser = host_port
+        value_parser = parse_listen_address
     )]
     pub http: String,
     /// Address to listen on for the other nodes
@@ -47,7 +49,7 @@ pub struct NodeArgs {
         env = "LEADERBOARD_RAFT",
         value_name = "HOST:PORT",
         default_value = "127.0.0.1:7081",
-        value_parser = host_port
+        value_parser = parse_listen_address
     )]
     pub raft: String,
     /// Raft addresses of all members, including this node; with --join, of the existing members. Decides
@@ -58,7 +60,7 @@ pub struct NodeArgs {
         env = "LEADERBOARD_PEERS",
         value_name = "ID=HOST:PORT,…",
         value_delimiter = ',',
-        value_parser = member
+        value_parser = parse_member
     )]
     pub peers: Vec<(NodeId, String)>,
     /// Never found a cluster: wait until `leaderboard members add` adds this node. Without this, an empty
@@ -67,7 +69,7 @@ pub struct NodeArgs {
     pub join: bool,
     /// Raft address that this node reports to the others [default: --raft with --join; otherwise the others
     /// use their own --peers]
-    #[arg(long, env = "LEADERBOARD_ADVERTISE", value_name = "HOST:PORT", value_parser = reachable)]
+    #[arg(long, env = "LEADERBOARD_ADVERTISE", value_name = "HOST:PORT", value_parser = parse_peer_address)]
     pub advertise: Option<String>,
     /// HTTP address that this node reports to the others, shown by GET /v1/cluster. Used only with
     /// --advertise or --join [default: --http; for a wildcard address, the host of --advertise or --peers]
@@ -75,7 +77,7 @@ pub struct NodeArgs {
         long,
         env = "LEADERBOARD_ADVERTISE_HTTP",
         value_name = "HOST:PORT",
-        value_parser = reachable
+        value_parser = parse_peer_address
     )]
     pub advertise_http: Option<String>,
     /// HTTP addresses of members that don't report their own, shown by GET /v1/cluster
@@ -84,7 +86,7 @@ pub struct NodeArgs {
         env = "LEADERBOARD_HTTP_PEERS",
         value_name = "ID=HOST:PORT,…",
         value_delimiter = ',',
-        value_parser = member
+        value_parser = parse_member
     )]
     pub http_peers: Vec<(NodeId, String)>,
     /// Name of the cluster, the same on all nodes; 1 to 64 bytes
@@ -112,7 +114,7 @@ pub struct NodeArgs {
         env = "LEADERBOARD_ELECTION_TIMEOUT",
         value_name = "DURATION",
         default_value = "300ms",
-        value_parser = duration
+        value_parser = parse_duration_arg
     )]
     pub election_timeout: Duration,
     /// Interval between heartbeats of an idle leader; at most a quarter of --election-timeout
@@ -121,7 +123,7 @@ pub struct NodeArgs {
         env = "LEADERBOARD_HEARTBEAT_INTERVAL",
         value_name = "DURATION",
         default_value = "50ms",
-        value_parser = duration
+        value_parser = parse_duration_arg
     )]
     pub heartbeat_interval: Duration,
     /// Time limit for requests without a Request-Timeout header
@@ -130,7 +132,7 @@ pub struct NodeArgs {
         env = "LEADERBOARD_REQUEST_TIMEOUT",
         value_name = "DURATION",
         default_value = "5s",
-        value_parser = duration
+        value_parser = parse_duration_arg
     )]
     pub request_timeout: Duration,
     /// At shutdown, how long to wait for requests in progress
@@ -139,7 +141,7 @@ pub struct NodeArgs {
         env = "LEADERBOARD_DRAIN_TIMEOUT",
         value_name = "DURATION",
         default_value = "5s",
-        value_parser = duration
+        value_parser = parse_duration_arg
     )]
     pub drain_timeout: Duration,
     /// How long a client may leave its connection idle, or take to send the head of a request or to read
@@ -149,7 +151,7 @@ pub struct NodeArgs {
         env = "LEADERBOARD_IDLE_TIMEOUT",
         value_name = "DURATION",
         default_value = "30s",
-        value_parser = duration
+        value_parser = parse_duration_arg
     )]
     pub idle_timeout: Duration,
     /// Maximum number of client connections. When it is reached, the connection that has been idle longest
@@ -179,7 +181,7 @@ pub struct NodeArgs {
         env = "LEADERBOARD_SNAPSHOT_AFTER_BYTES",
         value_name = "SIZE",
         default_value = "32MiB",
-        value_parser = size
+        value_parser = parse_size
     )]
     pub snapshot_after_bytes: u64,
     /// How much of the log to keep before the snapshot, so that a node that was briefly away doesn't need
@@ -189,7 +191,7 @@ pub struct NodeArgs {
         env = "LEADERBOARD_TRAILING_BYTES_MAX",
         value_name = "SIZE",
         default_value = "16MiB",
-        value_parser = size
+        value_parser = parse_size
     )]
     pub trailing_bytes_max: u64,
     /// Maximum rate at which a snapshot is sent to another node, per second (bytes, KiB, MiB, GiB)
@@ -198,7 +200,7 @@ pub struct NodeArgs {
         env = "LEADERBOARD_SNAPSHOT_BYTES_PER_SECOND_MAX",
         value_name = "SIZE",
         default_value = "64MiB",
-        value_parser = size
+        value_parser = parse_size
     )]
     pub snapshot_bytes_per_second_max: u64,
     /// Interval at which files of the log are checked for damage, one at a time (ms, s, m); 0s turns the
@@ -208,7 +210,7 @@ pub struct NodeArgs {
         env = "LEADERBOARD_SCRUB_INTERVAL",
         value_name = "DURATION",
         default_value = "1m",
-        value_parser = duration_or_zero
+        value_parser = parse_duration_or_zero
     )]
     pub scrub_interval: Duration,
     /// Start although the log is damaged and no other voter has the lost entries. Keeps what precedes the
@@ -230,13 +232,13 @@ pub(crate) struct NodeOptions {
     pub(crate) args: NodeArgs,
     /// Memory that this node may use (bytes, KiB, MiB, GiB). Near the smallest limit of all members, writes
     /// that add players or boards are refused [default: the limit of the cgroup, the process or the machine]
-    #[arg(long, env = "LEADERBOARD_MEMORY_MAX", value_name = "SIZE", value_parser = size)]
+    #[arg(long, env = "LEADERBOARD_MEMORY_MAX", value_name = "SIZE", value_parser = parse_size)]
     pub(crate) memory_max: Option<u64>,
     /// Size of a file of the log, for tests
-    #[arg(long, env = "LEADERBOARD_SEGMENT_BYTES", value_name = "SIZE", value_parser = size, hide = true)]
+    #[arg(long, env = "LEADERBOARD_SEGMENT_BYTES", value_name = "SIZE", value_parser = parse_size, hide = true)]
     pub(crate) segment_bytes: Option<u64>,
     /// Take a snapshot when the log has this size, however large the last snapshot is, for tests
-    #[arg(long, env = "LEADERBOARD_SNAPSHOT_AFTER_BYTES_MAX", value_name = "SIZE", value_parser = size, hide = true)]
+    #[arg(long, env = "LEADERBOARD_SNAPSHOT_AFTER_BYTES_MAX", value_name = "SIZE", value_parser = parse_size, hide = true)]
     pub(crate) snapshot_after_bytes_max: Option<u64>,
 }
 
@@ -254,13 +256,13 @@ impl NodeOptions {
 
 /// How long the first start of a cluster waits for the other nodes: a restarted machine may take
 /// that long until its node answers.
-const FOUNDING_PATIENCE: Duration = Duration::from_secs(30);
+const BOOTSTRAP_TIMEOUT: Duration = Duration::from_secs(30);
 
 impl NodeArgs {
     /// Checks the options against each other and resolves the names of hosts.
     pub(super) async fn into_settings(self) -> Result<NodeSettings, NodeError> {
-        let peers = members("--peers", self.peers).map_err(NodeError::Usage)?;
-        let http_peers = members("--http-peers", self.http_peers).map_err(NodeError::Usage)?;
+        let peers = member_map("--peers", self.peers).map_err(NodeError::Usage)?;
+        let http_peers = member_map("--http-peers", self.http_peers).map_err(NodeError::Usage)?;
         if !self.join && !peers.contains_key(&self.id) {
             return Err(NodeError::Usage(format!(
                 "--peers does not name this node: add {}={} to it, or --join if the cluster exists \
@@ -292,10 +294,10 @@ impl NodeArgs {
         let tls = tls_files(self.tls_ca, self.tls_cert, self.tls_key)?;
         let mut protection = self.protection.into_protection().map_err(NodeError::Usage)?;
         protection.boards_max = usize::try_from(self.boards_max).ok();
-        let security = security(tls, self.insecure_peers, &self.raft, listen)?;
+        let security = peer_security(tls, self.insecure_peers, &self.raft, listen)?;
         let mut raft = NodeConfig::new(self.cluster, self.id, self.data_dir, listen, peers);
         raft.join = self.join;
-        raft.founding_patience = FOUNDING_PATIENCE;
+        raft.founding_patience = BOOTSTRAP_TIMEOUT;
         raft.advertise = advertise;
         raft.snapshot_after_bytes = self.snapshot_after_bytes;
         raft.trailing_bytes_max = self.trailing_bytes_max;
@@ -340,7 +342,7 @@ fn tls_files(
 }
 
 /// Without TLS, only this machine may reach the node, unless `--insecure-peers` is set.
-fn security(
+fn peer_security(
     tls: Option<TlsFiles>,
     insecure: bool,
     raft: &str,
@@ -380,7 +382,7 @@ async fn resolve(address: &str) -> Result<SocketAddr, NodeError> {
 }
 
 /// Checks the form `host:port` of an address to listen on. The host is resolved later, when the network is available.
-fn host_port(text: &str) -> Result<String, String> {
+fn parse_listen_address(text: &str) -> Result<String, String> {
     let parts = text.rsplit_once(':');
     match parts {
         Some((host, port))
@@ -394,21 +396,21 @@ fn host_port(text: &str) -> Result<String, String> {
     }
 }
 
-fn size(text: &str) -> Result<u64, String> {
+fn parse_size(text: &str) -> Result<u64, String> {
     parse_bytes(text).filter(|size| *size > 0).ok_or_else(|| {
         "a size is a whole number of bytes, KiB, MiB or GiB, as in 64MiB, and more than none"
             .to_owned()
     })
 }
 
-fn duration(text: &str) -> Result<Duration, String> {
-    duration_or_zero(text).and_then(|duration| match duration {
+fn parse_duration_arg(text: &str) -> Result<Duration, String> {
+    parse_duration_or_zero(text).and_then(|duration| match duration {
         Duration::ZERO => Err("it must be longer than zero".to_owned()),
         duration => Ok(duration),
     })
 }
 
-fn duration_or_zero(text: &str) -> Result<Duration, String> {
+fn parse_duration_or_zero(text: &str) -> Result<Duration, String> {
     parse_duration(text)
         .ok_or_else(|| "a duration is a whole number of ms, s or m, as in 300ms or 5s".to_owned())
 }
@@ -418,24 +420,25 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_address_that_nobody_could_connect_to_is_refused() {
+    fn malformed_peer_address_is_rejected() {
         for address in ["127.0.0.1:7082", "[::1]:7082", "[fe80::1%3]:7082", "node_2.lan:7082"] {
             assert_eq!(
-                member(&format!("2={address}")),
+                parse_member(&format!("2={address}")),
                 Ok((NodeId::new(2).unwrap(), address.into()))
             );
         }
         for address in ["::1:8081", "http://a:1", "a b:1", "a/b:1", "u@a:1", "a:99999", ":1", "a"] {
-            let why = member(&format!("2={address}")).unwrap_err();
+            let why = parse_member(&format!("2={address}")).unwrap_err();
             assert!(why.contains("[::1]:8081"), "{address}: {why}");
         }
     }
 
     #[test]
-    fn without_tls_other_machines_are_only_let_in_if_that_is_asked_for() {
+    fn non_loopback_listen_requires_explicit_security() {
         let tls = || Some(TlsFiles { ca: "a".into(), certificate: "b".into(), key: "c".into() });
         let choose = |tls, insecure, listen: &str| {
-            security(tls, insecure, listen, listen.parse().unwrap()).map_err(|why| why.to_string())
+            peer_security(tls, insecure, listen, listen.parse().unwrap())
+                .map_err(|why| why.to_string())
         };
         for near in ["127.0.0.1:7081", "[::1]:7081"] {
             assert_eq!(choose(None, false, near), Ok(PeerSecurity::PlaintextOnLoopback));

@@ -7,10 +7,10 @@ use std::time::Duration;
 use http::{Request, Response};
 use hyper::body::Incoming;
 use leaderboard_app_http::body::Body;
-use leaderboard_app_http::connection::exchange::Watched;
+use leaderboard_app_http::connection::exchange::TrackedBody;
 use leaderboard_app_http::connection::framing::FramingError;
-use leaderboard_app_http::connection::slots::Busy;
-use leaderboard_app_http::mux::{TrunkServer, wants_trunk};
+use leaderboard_app_http::connection::slots::BusyGuard;
+use leaderboard_app_http::mux::{MuxServer, is_mux_upgrade};
 use leaderboard_app_http::protection::Guard;
 use leaderboard_app_http::server::Handler;
 use raft_grpc::NodeId;
@@ -21,14 +21,14 @@ use crate::rest::{Rest, starting};
 
 /// How long a request waits for a node that starts, so that clients do not notice a quick start.
 /// It is less than the time limit of the balancer's probes.
-const START_PATIENCE: Duration = Duration::from_millis(250);
+const STARTUP_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// The shared state of the connections of a node.
 pub(super) struct Service {
     node: NodeId,
     pub(super) guard: Arc<Guard>,
     /// Empty while the node loads its log and snapshot.
-    started: SetOnce<(Arc<Rest>, TrunkServer)>,
+    started: SetOnce<(Arc<Rest>, MuxServer)>,
 }
 
 impl Service {
@@ -37,14 +37,19 @@ impl Service {
     }
 
     /// Passes requests to the routes from now on, also on connections that are open.
-    pub(super) fn open(&self, rest: Rest, head_timeout: Duration, drain: watch::Receiver<bool>) {
+    pub(super) fn start_routing(
+        &self,
+        rest: Rest,
+        head_timeout: Duration,
+        drain: watch::Receiver<bool>,
+    ) {
         let rest = Arc::new(rest);
         let for_trunks = Arc::clone(&rest);
         let answer = move |request, peer| {
             let rest = Arc::clone(&for_trunks);
-            async move { rest.answer(request, peer).await }
+            async move { rest.handle(request, peer).await }
         };
-        let opened = self.started.set((rest, TrunkServer::new(answer, head_timeout, drain)));
+        let opened = self.started.set((rest, MuxServer::new(answer, head_timeout, drain)));
         debug_assert!(opened.is_ok(), "a node starts once");
     }
 }
@@ -62,31 +67,31 @@ impl Handler for ClientHandler {
     fn upgrade(
         &self,
         request: &mut Request<Incoming>,
-        busy: impl FnOnce() -> Busy,
+        busy: impl FnOnce() -> BusyGuard,
     ) -> Option<Response<Body>> {
         let Service { node, guard, started } = &*self.service;
-        wants_trunk(request).then(|| {
+        is_mux_upgrade(request).then(|| {
             let Some((rest, trunk_server)) = started.get() else {
-                return starting::answer(*node, guard, request, None);
+                return starting::respond(*node, guard, request, None);
             };
-            let refused = rest.refuse_trunk(request, self.peer);
+            let refused = rest.check_mux_upgrade(request, self.peer);
             refused.unwrap_or_else(|| trunk_server.accept(request, self.peer, busy()))
         })
     }
 
     async fn answer(
         &self,
-        mut request: Request<Watched<Incoming>>,
+        mut request: Request<TrackedBody<Incoming>>,
         refusal: Option<FramingError>,
     ) -> Response<Body> {
         let Service { node, guard, started } = &*self.service;
         if !started.initialized() {
-            let _ = timeout(START_PATIENCE, started.wait()).await;
+            let _ = timeout(STARTUP_TIMEOUT, started.wait()).await;
         }
         match (started.get(), refusal) {
-            (None, refusal) => starting::answer(*node, guard, &mut request, refusal),
-            (Some((rest, _)), None) => rest.answer(request.map(Body::new), self.peer).await,
-            (Some((rest, _)), Some(refusal)) => rest.refuse(refusal),
+            (None, refusal) => starting::respond(*node, guard, &mut request, refusal),
+            (Some((rest, _)), None) => rest.handle(request.map(Body::new), self.peer).await,
+            (Some((rest, _)), Some(refusal)) => rest.reject_framing(refusal),
         }
     }
 }

@@ -10,7 +10,7 @@ pub(super) struct Addresses {
 }
 
 impl Addresses {
-    pub(super) fn of(config: &NodeConfig, http: Option<String>) -> Self {
+    pub(super) fn from_config(config: &NodeConfig, http: Option<String>) -> Self {
         let raft = config.advertise.as_ref().or(config.peers.get(&config.id));
         let raft = raft.map_or("RAFT", String::as_str).to_owned();
         Self { raft, http: http.unwrap_or_else(|| "HTTP".to_owned()) }
@@ -32,7 +32,7 @@ pub(super) async fn run(
             (status.raft.id, status.joining)
         };
         if let Some(why) = joining.filter(|_| joining != told) {
-            tracing::warn!(node = id.get(), "{}", advice(why, id, &raft, &http));
+            tracing::warn!(node = id.get(), "{}", join_instructions(why, id, &raft, &http));
         }
         told = joining;
         if status.changed().await.is_err() {
@@ -41,7 +41,7 @@ pub(super) async fn run(
     }
 }
 
-fn advice(why: Joining, id: NodeId, raft: &str, http: &str) -> String {
+fn join_instructions(why: Joining, id: NodeId, raft: &str, http: &str) -> String {
     let (id, add) = (id.get(), format!("`leaderboard members add {} {raft} {http}`", id.get()));
     if why == Joining::Replacement {
         return format!(

@@ -27,7 +27,7 @@ use serde_json::json;
 use super::support::api::Api;
 use super::support::params::Params;
 use super::support::problem::{Code, Problem};
-use super::support::read::{PARAMETER, Reading};
+use super::support::read::{PARAMETER, ReadOptions};
 use super::support::response::json;
 use super::support::router::Routes;
 use super::support::{path, write};
@@ -50,7 +50,7 @@ pub(crate) mod votes;
 pub(crate) use export::EXPORTS_MAX;
 pub(super) use view::describe_season;
 
-use super::support::write::Writing;
+use super::support::write::WriteOptions;
 
 /// Maximum and default number of boards on a page.
 const PAGE_MAX: i64 = 1000;
@@ -59,25 +59,25 @@ const PAGE: i64 = 100;
 /// Adds the routes of boards.
 pub(super) fn routes(routes: Routes) -> Routes {
     routes
-        .on(&routes::LIST_BOARDS, list)
-        .on(&routes::GET_BOARD, one)
-        .on(&routes::SET_BOARD, set)
-        .on(&routes::CHANGE_BOARD, change)
-        .on(&routes::DELETE_BOARD, delete)
-        .on(&routes::LIST_SEASONS, seasons)
-        .on(&routes::SUBMIT_SCORES, scores::submit)
-        .on(&routes::IMPORT, import::import)
-        .on(&routes::EXPORT, export::export)
-        .on(&routes::TOP, ranges::top)
-        .on(&routes::RANKS, ranges::ranks)
-        .on(&routes::DISTRIBUTION, distribution::distribution)
-        .on(&routes::GET_PLAYERS, players::several)
-        .on(&routes::GET_PLAYER, players::one)
-        .on(&routes::SET_SCORE, corrections::set_score)
-        .on(&routes::REMOVE_PLAYER, corrections::remove_from_board)
-        .on(&routes::AROUND, ranges::around)
-        .on(&routes::RENAME_PLAYER, corrections::rename)
-        .on(&routes::REMOVE_PLAYER_EVERYWHERE, corrections::remove_from_all)
+        .route(&routes::LIST_BOARDS, list_boards)
+        .route(&routes::GET_BOARD, get_board)
+        .route(&routes::SET_BOARD, put_board)
+        .route(&routes::CHANGE_BOARD, patch_board)
+        .route(&routes::DELETE_BOARD, delete_board)
+        .route(&routes::LIST_SEASONS, list_seasons)
+        .route(&routes::SUBMIT_SCORES, scores::submit)
+        .route(&routes::IMPORT, import::import)
+        .route(&routes::EXPORT, export::export)
+        .route(&routes::TOP, ranges::get_top)
+        .route(&routes::RANKS, ranges::get_rank_range)
+        .route(&routes::DISTRIBUTION, distribution::distribution)
+        .route(&routes::GET_PLAYERS, players::batch_get_players)
+        .route(&routes::GET_PLAYER, players::get_player)
+        .route(&routes::SET_SCORE, corrections::set_score)
+        .route(&routes::REMOVE_PLAYER, corrections::remove_from_board)
+        .route(&routes::AROUND, ranges::get_neighbours)
+        .route(&routes::RENAME_PLAYER, corrections::rename)
+        .route(&routes::REMOVE_PLAYER_EVERYWHERE, corrections::remove_from_all)
 }
 
 /// A board with its rules.
@@ -116,18 +116,18 @@ struct Boards<'a> {
 }
 
 /// `GET /v1/boards`
-async fn list(api: Arc<Api>, request: Request) -> Result<Response, Problem> {
-    let mut params = Params::of_query(request.uri().query(), &["n", "cursor", PARAMETER])?;
-    let reading = Reading::of(&request, &mut params, api.request_timeout)?;
+async fn list_boards(api: Arc<Api>, request: Request) -> Result<Response, Problem> {
+    let mut params = Params::from_query(request.uri().query(), &["n", "cursor", PARAMETER])?;
+    let reading = ReadOptions::from_request(&request, &mut params, api.request_timeout)?;
     let count = params.integer("n", 1..=PAGE_MAX)?;
     let after = params.text("cursor")?.map(|cursor| BoardId::new(&cursor)).transpose();
     let after = after.map_err(|_| {
         let detail = "Take the address of the next page from `next`, or leave out `cursor`.";
-        Problem::refused(Code::InvalidCursor, detail)
+        Problem::client_error(Code::InvalidCursor, detail)
     })?;
     let is_page = count.is_some() || after.is_some();
     let count = usize::try_from(count.unwrap_or(PAGE)).expect("at most 1000");
-    let in_link = reading.in_link();
+    let in_link = reading.link_param();
     let look = |state: &Leaderboard| {
         let is_on_page = |board: &Board<'_>| after.as_ref().is_none_or(|after| board.id() > after);
         let mut boards = state.boards().filter(is_on_page).map(BoardJson::from);
@@ -140,20 +140,20 @@ async fn list(api: Arc<Api>, request: Request) -> Result<Response, Problem> {
             let cursor = utf8_percent_encode(last.board, ranges::PLAIN);
             format!("/v1/boards?n={count}&cursor={cursor}{in_link}")
         });
-        let link = next.as_deref().map(cursor::link_to);
+        let link = next.as_deref().map(cursor::next_link_header);
         let mut response = json(&Boards { boards: page, next: Some(next) });
         response.headers_mut().extend(link);
         response
     };
-    reading.answer_all(&api, look).await
+    reading.read_all_boards(&api, look).await
 }
 
 /// `GET /v1/boards/{board}`
-async fn one(api: Arc<Api>, request: Request) -> Result<Response, Problem> {
+async fn get_board(api: Arc<Api>, request: Request) -> Result<Response, Problem> {
     let board = path::board(&request)?;
-    let mut params = Params::of_query(request.uri().query(), &[PARAMETER])?;
-    let reading = Reading::of(&request, &mut params, api.request_timeout)?;
-    reading.answer(&api, &board, |board, _| Ok(json(&BoardJson::from(board)))).await
+    let mut params = Params::from_query(request.uri().query(), &[PARAMETER])?;
+    let reading = ReadOptions::from_request(&request, &mut params, api.request_timeout)?;
+    reading.read_board(&api, &board, |board, _| Ok(json(&BoardJson::from(board)))).await
 }
 
 /// The result of creating or changing a board.
@@ -167,13 +167,14 @@ struct Set<'a> {
 }
 
 /// `PUT /v1/boards/{board}`: creates the board, or replaces all of its rules.
-async fn set(api: Arc<Api>, request: Request) -> Result<Response, Problem> {
+async fn put_board(api: Arc<Api>, request: Request) -> Result<Response, Problem> {
     let board = path::board(&request)?;
-    let presence = match must_be_new(request.headers())? {
+    let presence = match is_create_only(request.headers())? {
         true => Presence::Absent,
         false => Presence::Either,
     };
-    let (mut params, writing) = Writing::of(request, rules::NAMES, api.request_timeout).await?;
+    let (mut params, writing) =
+        WriteOptions::parse(request, rules::NAMES, api.request_timeout).await?;
     let of_votes = board == BoardId::default();
     let default = if of_votes { Rules::of_votes() } else { Rules::default() };
     let rules = RulesChange::from(&rules::read(&mut params)?.applied_to(&default));
@@ -181,11 +182,11 @@ async fn set(api: Arc<Api>, request: Request) -> Result<Response, Problem> {
 }
 
 /// Whether the request has the header `If-None-Match: *`.
-fn must_be_new(headers: &HeaderMap) -> Result<bool, Problem> {
+fn is_create_only(headers: &HeaderMap) -> Result<bool, Problem> {
     match headers.get(IF_NONE_MATCH) {
         None => Ok(false),
         Some(any) if any == "*" => Ok(true),
-        Some(_) => Err(Problem::refused(
+        Some(_) => Err(Problem::client_error(
             Code::InvalidHeader,
             "If-None-Match can only be `*` here, which creates the board only if it does not \
              exist.",
@@ -194,9 +195,10 @@ fn must_be_new(headers: &HeaderMap) -> Result<bool, Problem> {
 }
 
 /// `PATCH /v1/boards/{board}`: changes only the given rules.
-async fn change(api: Arc<Api>, request: Request) -> Result<Response, Problem> {
+async fn patch_board(api: Arc<Api>, request: Request) -> Result<Response, Problem> {
     let board = path::board(&request)?;
-    let (mut params, writing) = Writing::of(request, rules::NAMES, api.request_timeout).await?;
+    let (mut params, writing) =
+        WriteOptions::parse(request, rules::NAMES, api.request_timeout).await?;
     let rules = rules::read(&mut params)?;
     set_board(&api, &writing, &board, Presence::Present, rules).await
 }
@@ -204,13 +206,13 @@ async fn change(api: Arc<Api>, request: Request) -> Result<Response, Problem> {
 /// Whether the board is new, and there are as many boards as this node allows. Nodes may have
 /// different limits, so this is no part of the replicated state: requests that arrive at the same
 /// moment can exceed the limit by a few boards.
-fn has_no_room(api: &Api, state: &Leaderboard, board: &BoardId) -> bool {
+fn exceeds_board_limit(api: &Api, state: &Leaderboard, board: &BoardId) -> bool {
     state.boards().len() >= api.boards_max && state.board(board).is_none()
 }
 
 async fn set_board(
     api: &Api,
-    writing: &Writing,
+    writing: &WriteOptions,
     board: &BoardId,
     presence: Presence,
     rules: RulesChange,
@@ -218,17 +220,17 @@ async fn set_board(
     let (is_new, is_too_many) = match presence {
         Presence::Present => (false, false),
         _ => {
-            let state = writing.state(api).await?;
-            (state.board(board).is_none(), has_no_room(api, &state, board))
+            let state = writing.read_stale(api).await?;
+            (state.board(board).is_none(), exceeds_board_limit(api, &state, board))
         }
     };
     // Browsers take `.` and `..` for steps in the path.
     let is_step =
         matches!(board.as_str(), "." | "..").then(|| "cannot be in an address".to_owned());
-    if let Some(why) = is_step.or_else(|| names::look_alike(board.as_str()))
+    if let Some(why) = is_step.or_else(|| names::confusable_reason(board.as_str()))
         && is_new
     {
-        return Err(Problem::refused(
+        return Err(Problem::client_error(
             Code::InvalidName,
             format!("The name of the new board {why}."),
         ));
@@ -236,15 +238,18 @@ async fn set_board(
     let change = Change::SetBoard { board: board.as_str(), presence, rules };
     let veto = is_too_many.then(|| {
         let refusal = Refusal::TooManyBoards;
-        write::Veto { refusal, problem: write::problem_of(Outcome::Refused(refusal), board) }
+        write::Veto {
+            refusal,
+            problem: write::refusal_to_problem(Outcome::Refused(refusal), board),
+        }
     });
-    let decided = writing.propose_unless(api, &change, veto).await?;
-    let created = decided.only(board, |outcome| match outcome {
+    let decided = writing.propose_with_veto(api, &change, veto).await?;
+    let created = decided.single_outcome(board, |outcome| match outcome {
         Outcome::BoardCreated => Ok(true),
         Outcome::BoardChanged => Ok(false),
         refusal => Err(refusal),
     })?;
-    let mut response = decided.answer(&Set { board: board.as_str(), created });
+    let mut response = decided.respond(&Set { board: board.as_str(), created });
     if created {
         *response.status_mut() = StatusCode::CREATED;
     }
@@ -262,15 +267,15 @@ struct Deleted<'a> {
 }
 
 /// `DELETE /v1/boards/{board}`
-async fn delete(api: Arc<Api>, request: Request) -> Result<Response, Problem> {
+async fn delete_board(api: Arc<Api>, request: Request) -> Result<Response, Problem> {
     let board = path::board(&request)?;
-    let (_, writing) = Writing::of(request, &[], api.request_timeout).await?;
+    let (_, writing) = WriteOptions::parse(request, &[], api.request_timeout).await?;
     let decided = writing.propose(&api, &Change::DeleteBoard { board: board.as_str() }).await?;
-    decided.only(&board, |outcome| match outcome {
+    decided.single_outcome(&board, |outcome| match outcome {
         Outcome::BoardDeleted => Ok(()),
         refusal => Err(refusal),
     })?;
-    Ok(decided.answer(&Deleted { board: board.as_str(), deleted: true }))
+    Ok(decided.respond(&Deleted { board: board.as_str(), deleted: true }))
 }
 
 /// One season of a board.
@@ -321,16 +326,16 @@ struct Seasons<'a> {
 }
 
 /// `GET /v1/boards/{board}/seasons`
-async fn seasons(api: Arc<Api>, request: Request) -> Result<Response, Problem> {
+async fn list_seasons(api: Arc<Api>, request: Request) -> Result<Response, Problem> {
     let board = path::board(&request)?;
-    let mut params = Params::of_query(request.uri().query(), &[PARAMETER])?;
-    let reading = Reading::of(&request, &mut params, api.request_timeout)?;
+    let mut params = Params::from_query(request.uri().query(), &[PARAMETER])?;
+    let reading = ReadOptions::from_request(&request, &mut params, api.request_timeout)?;
     let all = |board: Board<'_>, _| {
         let seasons = board.seasons().map(SeasonJson::from).collect();
         Ok(json(&Seasons { board: board.id().as_str(), seasons }))
     };
     // The tag does not change with the times of the seasons.
-    reading.whole().answer(&api, &board, all).await
+    reading.unconditional().read_board(&api, &board, all).await
 }
 
 pub(super) fn describe(document: &mut Document) {
@@ -339,49 +344,59 @@ pub(super) fn describe(document: &mut Document) {
     let count = json!({ "type": "integer", "minimum": 1, "maximum": PAGE_MAX });
     document
         .operation(&routes::LIST_BOARDS, "listBoards", "List boards")
-        .about("All boards, or with `n` or `cursor` a page of them.")
+        .with_description("All boards, or with `n` or `cursor` a page of them.")
         .query("n", "Boards per page; default 100.", &count)
         .query("cursor", "From the previous page's `next`.", &json!({ "type": "string" }))
-        .reads()
-        .pages()
-        .refuses(&[Code::InvalidCursor])
-        .answers(StatusCode::OK, "Boards, by name", &Boards { boards: vec![weekly()], next: None })
-        .end();
+        .board_read()
+        .paginated()
+        .error_codes(&[Code::InvalidCursor])
+        .json_response(
+            StatusCode::OK,
+            "Boards, by name",
+            &Boards { boards: vec![weekly()], next: None },
+        )
+        .finish();
     document
         .operation(&routes::GET_BOARD, "getBoard", "Get a board's rules")
-        .reads()
-        .answers(StatusCode::OK, "The board", &weekly())
-        .end();
+        .board_read()
+        .json_response(StatusCode::OK, "The board", &weekly())
+        .finish();
     let only_new = json!({ "type": "string", "const": "*" });
     let refusals = &[Code::CrossOrigin, Code::InvalidName, Code::InvalidRules, Code::BoardNotEmpty];
     let more = &[Code::BoardOfVotes, Code::SeasonOver, Code::TooManyPlayers, Code::TooManyBoards];
     document
         .operation(&routes::SET_BOARD, "setBoard", "Create a board, or replace all of its rules")
-        .about("Missing rules get their defaults.")
+        .with_description("Missing rules get their defaults.")
         .header("If-None-Match", "`*`: only create a new board.", &only_new)
-        .takes(true, &rules::schema(), &rules::examples())
-        .changes()
-        .refuses(refusals)
-        .refuses(more)
-        .refuses(&[Code::BoardExists])
-        .answers(StatusCode::CREATED, "Created", &Set { board: "race", created: true })
-        .answers(StatusCode::OK, "Replaced", &Set { board: "race", created: false })
-        .end();
+        .json_body(true, &rules::schema(), &rules::examples())
+        .conditional_write()
+        .error_codes(refusals)
+        .error_codes(more)
+        .error_codes(&[Code::BoardExists])
+        .json_response(StatusCode::CREATED, "Created", &Set { board: "race", created: true })
+        .json_response(StatusCode::OK, "Replaced", &Set { board: "race", created: false })
+        .finish();
     document
         .operation(&routes::CHANGE_BOARD, "changeBoard", "Change some rules of a board")
-        .about("Missing rules stay as they are. `null` removes `capacity`, `bounds` or `season`.")
-        .takes(true, &rules::schema(), &rules::examples())
-        .changes()
-        .refuses(refusals)
-        .refuses(more)
-        .answers(StatusCode::OK, "Changed", &Set { board: "race", created: false })
-        .end();
+        .with_description(
+            "Missing rules stay as they are. `null` removes `capacity`, `bounds` or `season`.",
+        )
+        .json_body(true, &rules::schema(), &rules::examples())
+        .conditional_write()
+        .error_codes(refusals)
+        .error_codes(more)
+        .json_response(StatusCode::OK, "Changed", &Set { board: "race", created: false })
+        .finish();
     document
         .operation(&routes::DELETE_BOARD, "deleteBoard", "Delete a board and all its scores")
-        .changes()
-        .refuses(&[Code::CrossOrigin, Code::BoardOfVotes])
-        .answers(StatusCode::OK, "The board was deleted", &Deleted { board: "race", deleted: true })
-        .end();
+        .conditional_write()
+        .error_codes(&[Code::CrossOrigin, Code::BoardOfVotes])
+        .json_response(
+            StatusCode::OK,
+            "The board was deleted",
+            &Deleted { board: "race", deleted: true },
+        )
+        .finish();
     let week = SeasonJson {
         season: "2026-W51",
         kind: "week",
@@ -392,9 +407,13 @@ pub(super) fn describe(document: &mut Document) {
     };
     document
         .operation(&routes::LIST_SEASONS, "listSeasons", "List a board's seasons")
-        .reads()
-        .answers(StatusCode::OK, "The seasons", &Seasons { board: "race", seasons: vec![week] })
-        .end();
+        .board_read()
+        .json_response(
+            StatusCode::OK,
+            "The seasons",
+            &Seasons { board: "race", seasons: vec![week] },
+        )
+        .finish();
     scores::describe(document);
     corrections::describe(document);
     import::describe(document);

@@ -22,34 +22,36 @@ thread_local! {
 
 /// The number of votes that this thread has parsed.
 #[cfg(test)]
-pub(crate) fn votes_read() -> u64 {
+pub(crate) fn parsed_vote_count() -> u64 {
     VOTES_READ.get()
 }
 
 /// The response to a request that the gate before the parser has refused.
-pub(crate) fn refuse(refusal: FramingError) -> Response {
-    Problem::of_framing(refusal).render(None)
+pub(crate) fn reject_framing(refusal: FramingError) -> Response {
+    Problem::from_framing_error(refusal).render(None)
 }
 
 /// Parses a request like the handler of its path.
-pub(crate) async fn answer(request: http::Request<Incoming>) -> Response {
+pub(crate) async fn handle(request: http::Request<Incoming>) -> Response {
     let request = request.map(Body::new);
     let response = match request.uri().path() {
-        "/add_vote" => vote(request).await,
-        "/top_n_scores" => rankings::read_top(&request, TIMEOUT).map(|(rows, _)| {
+        "/add_vote" => check_vote(request).await,
+        "/top_n_scores" => rankings::parse_top_request(&request, TIMEOUT).map(|(rows, _)| {
             assert!((1..=1000).contains(&rows), "{rows} rows");
             json(&rows)
         }),
-        "/player_rankings" => rankings::read_rankings(&request, TIMEOUT).map(|(asked, _)| {
-            if let rankings::Selection::Page { rows, .. } = asked {
-                assert!((1..=1000).contains(&rows), "{rows} rows");
-            }
-            json(&())
-        }),
+        "/player_rankings" => {
+            rankings::parse_rankings_request(&request, TIMEOUT).map(|(asked, _)| {
+                if let rankings::RankingsRequest::Page { rows, .. } = asked {
+                    assert!((1..=1000).contains(&rows), "{rows} rows");
+                }
+                json(&())
+            })
+        }
         "/v1/cluster/members" => {
-            operations::read_addition(request, TIMEOUT).await.map(|(addition, _)| {
+            operations::read_new_member(request, TIMEOUT).await.map(|(addition, _)| {
                 // The note for the other nodes contains the HTTP address, or nothing.
-                let tells = crate::member_metadata::http(&addition.note).is_some();
+                let tells = crate::member_metadata::http_address(&addition.note).is_some();
                 assert!(tells || addition.note.is_empty(), "{}", addition.note);
                 json(&addition.id.get())
             })
@@ -61,19 +63,19 @@ pub(crate) async fn answer(request: http::Request<Incoming>) -> Response {
 
 /// Checks that an accepted vote is within the limits, survives the log, and is the same vote when
 /// it is sent in the plainest form.
-async fn vote(request: Request) -> Result<Response, Problem> {
+async fn check_vote(request: Request) -> Result<Response, Problem> {
     let (vote, _) = votes::read_vote(request, TIMEOUT).await?;
     VOTES_READ.set(VOTES_READ.get() + 1);
     assert!(Player::new(vote.player.as_str()).is_ok(), "{vote:?}");
     assert!(Score::new(vote.delta.get()).is_some(), "{vote:?}");
     let command = Command::AddVote(vote.clone());
     assert_eq!(Command::decode(&command.encode()), Ok(command));
-    let again = votes::read_vote(plain(&vote), TIMEOUT).await;
+    let again = votes::read_vote(canonical_request(&vote), TIMEOUT).await;
     assert_eq!(again.ok().map(|(vote, _)| vote), Some(vote));
     Ok(json(&()))
 }
 
-fn plain(vote: &AddVote) -> Request {
+fn canonical_request(vote: &AddVote) -> Request {
     let body = serde_json::json!({ "player": vote.player.as_str(), "score": vote.delta.get() });
     let mut request = http::Request::builder()
         .method(http::Method::POST)

@@ -18,17 +18,18 @@ const _: () = assert!(
 );
 
 /// The whole description, as JSON.
-static DOCUMENT: LazyLock<Vec<u8>> =
-    LazyLock::new(|| serde_json::to_vec(&whole().finish()).expect("a JSON value can be written"));
+static DOCUMENT: LazyLock<Vec<u8>> = LazyLock::new(|| {
+    serde_json::to_vec(&build_document().finish()).expect("a JSON value can be written")
+});
 
 /// Adds the route of the description.
 pub(super) fn routes(routes: Routes) -> Routes {
     // Made at the first request, so that a start does not wait for it.
-    let serve = LazyLock::new(|| page::served("application/json", &DOCUMENT));
-    routes.file(routes::OPENAPI.pattern, move |request| serve(request))
+    let serve = LazyLock::new(|| page::file_handler("application/json", &DOCUMENT));
+    routes.file_route(routes::OPENAPI.pattern, move |request| serve(request))
 }
 
-fn whole() -> Document {
+fn build_document() -> Document {
     let mut document = Document::new();
     document.tag("Votes", "The board `default`, on which votes add up.");
     votes::describe(&mut document);
@@ -56,8 +57,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_route_is_described() {
-        let document = whole();
+    fn openapi_document_covers_every_route() {
+        let document = build_document();
         let is_described = |route: &&&Route| {
             let mut paths = document.paths.iter();
             let method = route.method.as_str().to_lowercase();
@@ -72,12 +73,12 @@ mod tests {
     }
 
     #[test]
-    fn references_lead_somewhere_and_ids_are_unique() {
-        let whole = whole().finish();
+    fn openapi_refs_resolve_and_operation_ids_are_unique() {
+        let whole = build_document().finish();
         let top = &whole["paths"]["/v1/boards/{board}/top"]["get"]["responses"];
         assert!(top["304"].is_object(), "reads of boards know what a client has");
         let (mut references, mut ids) = (Vec::new(), Vec::new());
-        collect(&whole, &mut |key, value| match (key, value) {
+        visit_json(&whole, &mut |key, value| match (key, value) {
             ("$ref", Value::String(target)) => references.push(target.clone()),
             ("operationId", Value::String(id)) => ids.push(id.clone()),
             _ => {}
@@ -92,13 +93,13 @@ mod tests {
         assert_eq!(ids.len(), count, "an operation has the id of another");
     }
 
-    fn collect(value: &Value, to: &mut impl FnMut(&str, &Value)) {
+    fn visit_json(value: &Value, to: &mut impl FnMut(&str, &Value)) {
         match value {
-            Value::Array(items) => items.iter().for_each(|item| collect(item, to)),
+            Value::Array(items) => items.iter().for_each(|item| visit_json(item, to)),
             Value::Object(members) => {
                 for (key, value) in members {
                     to(key, value);
-                    collect(value, to);
+                    visit_json(value, to);
                 }
             }
             _ => {}

@@ -11,7 +11,7 @@ const INTERVAL: Duration = Duration::from_secs(5);
 
 /// The file system of the data directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Room {
+pub(crate) struct DiskSpace {
     /// The space that this process may still use.
     pub(crate) free_bytes: u64,
     pub(crate) total_bytes: u64,
@@ -19,10 +19,10 @@ pub(crate) struct Room {
 
 /// The last result; `None` if the system does not provide one.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct DiskRoom(Arc<Mutex<Option<Room>>>);
+pub(crate) struct DiskMonitor(Arc<Mutex<Option<DiskSpace>>>);
 
-impl DiskRoom {
-    pub(crate) fn last(&self) -> Option<Room> {
+impl DiskMonitor {
+    pub(crate) fn latest(&self) -> Option<DiskSpace> {
         *self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -32,16 +32,16 @@ impl DiskRoom {
         if raft_env::is_simulated() {
             return;
         }
-        describe();
+        describe_metrics();
         loop {
             let dir = dir.clone();
             let room = tokio::task::spawn_blocking(move || rustix::fs::statvfs(&dir)).await;
-            let room = room.ok().and_then(Result::ok).map(|found| Room {
+            let room = room.ok().and_then(Result::ok).map(|found| DiskSpace {
                 free_bytes: found.f_bavail.saturating_mul(found.f_frsize),
                 total_bytes: found.f_blocks.saturating_mul(found.f_frsize),
             });
             *self.0.lock().unwrap_or_else(PoisonError::into_inner) = room;
-            if let Some(Room { free_bytes, total_bytes }) = room {
+            if let Some(DiskSpace { free_bytes, total_bytes }) = room {
                 // Exact up to 2^53.
                 metrics::gauge!("disk_free_bytes").set(free_bytes as f64);
                 metrics::gauge!("disk_total_bytes").set(total_bytes as f64);
@@ -54,7 +54,7 @@ impl DiskRoom {
     }
 }
 
-fn describe() {
+fn describe_metrics() {
     static ONCE: Once = Once::new();
     ONCE.call_once(|| {
         let unit = metrics::Unit::Bytes;

@@ -25,7 +25,7 @@ pub(crate) async fn run(
     interval: Duration,
     mut stopping: watch::Receiver<bool>,
 ) {
-    let alarm = alarm();
+    let alarm = divergence_gauge();
     let mut told = None;
     while tokio::time::timeout(interval, stopping.wait_for(|stopping| *stopping)).await.is_err() {
         let look = |state: &Leaderboard| {
@@ -34,7 +34,7 @@ pub(crate) async fn run(
         let Ok((difference, next)) = raft.query(Consistency::Stale, look).await else { continue };
         alarm.set(if difference.is_some() { 1.0 } else { 0.0 });
         if difference != told {
-            tell(difference);
+            log_divergence(difference);
             told = difference;
         }
         if let Some(next) = next.filter(|_| raft.status().raft.role == RoleKind::Leader)
@@ -46,7 +46,7 @@ pub(crate) async fn run(
     }
 }
 
-fn tell(difference: Option<Difference>) {
+fn log_divergence(difference: Option<Difference>) {
     let Some(Difference { here, leader }) = difference else {
         return tracing::info!(target: "leaderboard_app::agreement", "this node's state matches \
             the leader's again");
@@ -61,7 +61,7 @@ fn tell(difference: Option<Difference>) {
     );
 }
 
-fn alarm() -> Gauge {
+fn divergence_gauge() -> Gauge {
     static ONCE: Once = Once::new();
     ONCE.call_once(|| {
         metrics::describe_gauge!(
@@ -84,7 +84,7 @@ mod tests {
 
     /// One of three nodes starts with a vote that was never submitted.
     #[tokio::test]
-    async fn who_has_another_state_finds_out() {
+    async fn diverged_replica_state_is_detected() {
         let dir = tempfile::tempdir().unwrap();
         let [first, second, odd] = [1, 2, 3].map(|id| NodeId::new(id).unwrap());
         let state = |id| {

@@ -39,7 +39,7 @@ impl Erasure {
     pub(crate) async fn run(&self, mut stopping: watch::Receiver<bool>) {
         while tokio::time::timeout(INTERVAL, stopping.wait_for(|stopping| *stopping)).await.is_err()
         {
-            if let Ok(Some(removal)) = self.due(STEP_TIMEOUT).await
+            if let Ok(Some(removal)) = self.pending_removal(STEP_TIMEOUT).await
                 && self.raft.snapshot(STEP_TIMEOUT).await.is_ok()
             {
                 self.erase(removal, STEP_TIMEOUT).await;
@@ -49,7 +49,10 @@ impl Erasure {
 
     /// The last removal of a player, if the name may still be on the disk: in the log, or in a snapshot
     /// that is older than one that this node has restored.
-    pub(crate) async fn due(&self, timeout: Duration) -> Result<Option<Removal>, ReadError> {
+    pub(crate) async fn pending_removal(
+        &self,
+        timeout: Duration,
+    ) -> Result<Option<Removal>, ReadError> {
         let removal = self.raft.read_within(Consistency::Stale, timeout).await?.last_removal();
         let done = *self.done.lock().unwrap_or_else(PoisonError::into_inner);
         Ok((removal > done).then_some(removal))
@@ -59,8 +62,8 @@ impl Erasure {
     /// state. Returns the newest snapshot; `None` if it did not succeed, and then it is still due.
     pub(crate) async fn erase(&self, removal: Removal, timeout: Duration) -> Option<SnapshotId> {
         let erased = async {
-            let snapshot = self.forget_log(timeout).await?;
-            self.forget_quarantined(removal, timeout).await.map(|()| snapshot)
+            let snapshot = self.purge_log(timeout).await?;
+            self.purge_quarantined(removal, timeout).await.map(|()| snapshot)
         };
         match erased.await {
             Ok(snapshot) => {
@@ -78,20 +81,20 @@ impl Erasure {
     }
 
     /// Takes a second snapshot, because the node keeps two, and deletes the log before both.
-    async fn forget_log(&self, timeout: Duration) -> Result<SnapshotId, String> {
+    async fn purge_log(&self, timeout: Duration) -> Result<SnapshotId, String> {
         let raft = &self.raft;
         // It needs a newer entry, and this one changes nothing.
         let turn = Change::Turn.encode(None);
-        let entry = raft.propose_within(turn, timeout).await.map_err(text)?;
+        let entry = raft.propose_within(turn, timeout).await.map_err(error_text)?;
         let applied = Consistency::AtLeast(entry.position.index);
-        drop(raft.read_within(applied, timeout).await.map_err(text)?);
-        let snapshot = raft.snapshot(timeout).await.map_err(text)?;
-        raft.forget(timeout).await.map_err(text)?;
+        drop(raft.read_within(applied, timeout).await.map_err(error_text)?);
+        let snapshot = raft.snapshot(timeout).await.map_err(error_text)?;
+        raft.forget(timeout).await.map_err(error_text)?;
         Ok(snapshot)
     }
 
     /// Deletes the files that a start has set aside as damaged: they have names too.
-    async fn forget_quarantined(&self, removal: Removal, timeout: Duration) -> Result<(), String> {
+    async fn purge_quarantined(&self, removal: Removal, timeout: Duration) -> Result<(), String> {
         // A snapshot does not tell whether anybody was removed. That mere chance must not cost the
         // only copy of entries.
         let is_alone = self.raft.status().raft.membership.voters().len() < 2;
@@ -99,7 +102,11 @@ impl Erasure {
         let dir = self.data_dir.clone();
         let deleted =
             raft_env::task::spawn_blocking(move || delete_quarantined(&dir, keeps_segments));
-        tokio::time::timeout(timeout, deleted).await.map_err(text)?.map_err(text)?.map_err(text)
+        tokio::time::timeout(timeout, deleted)
+            .await
+            .map_err(error_text)?
+            .map_err(error_text)?
+            .map_err(error_text)
     }
 }
 
@@ -107,7 +114,7 @@ impl Erasure {
 fn delete_quarantined(dir: &Path, keeps_segments: bool) -> io::Result<()> {
     let mut kept = Vec::new();
     let simulated = raft_env::disk(dir);
-    let mut names = simulated.as_ref().map_or_else(|| names_in(dir), |disk| disk.list())?;
+    let mut names = simulated.as_ref().map_or_else(|| list_file_names(dir), |disk| disk.list())?;
     names.sort_unstable();
     for name in names {
         let path = dir.join(&name);
@@ -133,12 +140,12 @@ fn delete_quarantined(dir: &Path, keeps_segments: bool) -> io::Result<()> {
 }
 
 /// The names of the files in a real directory, except those that are not Unicode.
-fn names_in(dir: &Path) -> io::Result<Vec<String>> {
+fn list_file_names(dir: &Path) -> io::Result<Vec<String>> {
     let names = fs::read_dir(dir)?.map(|file| Ok(file?.file_name().into_string().ok()));
     names.filter_map(Result::transpose).collect()
 }
 
-fn text(error: impl Display) -> String {
+fn error_text(error: impl Display) -> String {
     error.to_string()
 }
 
@@ -147,7 +154,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn quarantined_files_are_deleted_unless_they_are_the_only_copy() {
+    fn quarantined_files_are_deleted_unless_only_copy() {
         let dir = tempfile::tempdir().unwrap();
         let names = ["snapshot-1-2.broken", "segment-1-2.broken", "segment-1-3", "my-notes.broken"];
         let files = names.map(|name| dir.path().join(name));

@@ -6,7 +6,7 @@
 use std::sync::Once;
 use std::time::Duration;
 
-use leaderboard_app_http::duration::in_words;
+use leaderboard_app_http::duration::format_duration;
 use leaderboard_app_state::board_time::AHEAD_MAX;
 use leaderboard_app_state::leaderboard::Leaderboard;
 use leaderboard_app_state::log::change::Change;
@@ -15,14 +15,17 @@ use raft_grpc::{Consistency, RaftHandle, RoleKind};
 use tokio::sync::watch;
 
 /// How late a season may end if nobody submits scores.
-const PATIENCE: Duration = Duration::from_millis(500);
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Ends seasons whose time is over until the node stops.
 pub(crate) async fn run(raft: RaftHandle<Leaderboard>, mut stopping: watch::Receiver<bool>) {
     let gauge = gauge();
     let mut told = false;
     // The loop checks again in any case, so nothing is lost if a proposal fails.
-    while tokio::time::timeout(PATIENCE, stopping.wait_for(|stopping| *stopping)).await.is_err() {
+    while tokio::time::timeout(CHECK_INTERVAL, stopping.wait_for(|stopping| *stopping))
+        .await
+        .is_err()
+    {
         // Only a leader knows the clocks of all nodes.
         if raft.status().raft.role != RoleKind::Leader {
             gauge.set(0.0);
@@ -38,7 +41,7 @@ pub(crate) async fn run(raft: RaftHandle<Leaderboard>, mut stopping: watch::Rece
             tracing::warn!(
                 target: "leaderboard_app::season_clock", "the time of the boards is {} ahead, \
                     because a clock was: days, weeks and months don't advance until then. Correct the clocks of all nodes, then run `leaderboard boards reset-time`",
-                in_words(ahead)
+                format_duration(ahead)
             );
         }
         told = ahead > AHEAD_MAX;

@@ -10,7 +10,7 @@ use raft_grpc::{Consistency, LogPosition, RaftHandle};
 use tokio::sync::watch;
 
 /// How long a report waits for the state.
-pub(crate) const PATIENCE: Duration = Duration::from_millis(200);
+pub(crate) const READ_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// How often the summary is renewed if nobody asks for it.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -26,12 +26,12 @@ pub(crate) struct Summary {
 }
 
 /// The newest summary that this node has made.
-pub(crate) struct Summaries {
+pub(crate) struct SummaryCache {
     raft: RaftHandle<Leaderboard>,
     last: watch::Sender<Summary>,
 }
 
-impl Summaries {
+impl SummaryCache {
     pub(crate) fn new(raft: RaftHandle<Leaderboard>) -> Self {
         let (applied, digest) = (LogPosition::ZERO, Leaderboard::default().digest());
         let empty = Summary { applied, digest, difference: None, ahead: Duration::ZERO };
@@ -39,8 +39,8 @@ impl Summaries {
     }
 
     /// Of the current state, or else the last one.
-    pub(crate) async fn newest(&self) -> Summary {
-        if let Ok(state) = self.raft.read_within(Consistency::Stale, PATIENCE).await {
+    pub(crate) async fn current_or_cached(&self) -> Summary {
+        if let Ok(state) = self.raft.read_within(Consistency::Stale, READ_TIMEOUT).await {
             self.last.send_replace(Summary {
                 applied: state.applied(),
                 digest: state.digest(),
@@ -55,7 +55,7 @@ impl Summaries {
     pub(crate) async fn run(&self, mut stopping: watch::Receiver<bool>) {
         loop {
             if self.last.borrow().applied.index < self.raft.watch_status().borrow().raft.applied {
-                self.newest().await;
+                self.current_or_cached().await;
             }
             if tokio::time::timeout(INTERVAL, stopping.wait_for(|it| *it)).await.is_ok() {
                 return;

@@ -59,7 +59,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nothing_is_compared_that_is_not_of_the_same_entry_and_nothing_twice() {
+    fn divergence_check_compares_same_index_only_once() {
         let digest = |text: &[u8]| {
             let mut digest = Digest::default();
             digest.add(text);

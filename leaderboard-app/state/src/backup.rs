@@ -72,16 +72,17 @@ impl Head {
             io::ErrorKind::UnexpectedEof => Ok(false),
             _ => Err(error),
         })? {
-            return Err(invalid("this is not a leaderboard backup"));
+            return Err(invalid_data("this is not a leaderboard backup"));
         }
         let (version, name_bytes) = (bytes[MAGIC.len()], usize::from(bytes[MAGIC.len() + 1]));
         if version != VERSION {
-            return Err(invalid(&DecodeError::UnknownVersion(version).to_string()));
+            return Err(invalid_data(&DecodeError::UnknownVersion(version).to_string()));
         }
         let read = bytes.len();
         bytes.resize(read + name_bytes + 3 * 8 + HASH_BYTES, 0);
-        from.read_exact(&mut bytes[read..]).map_err(|_| invalid("the backup ends too early"))?;
-        let damaged = || invalid("the backup is damaged at its beginning");
+        from.read_exact(&mut bytes[read..])
+            .map_err(|_| invalid_data("the backup ends too early"))?;
+        let damaged = || invalid_data("the backup is damaged at its beginning");
         let (guarded, hash) = bytes.split_last_chunk::<HASH_BYTES>().ok_or_else(damaged)?;
         if xxh3_128(guarded) != u128::from_le_bytes(*hash) {
             return Err(damaged());
@@ -94,7 +95,7 @@ impl Head {
         let cluster = reader.short_text()?.to_owned();
         let (term, index) = (Term(reader.u64()?), LogIndex(reader.u64()?));
         let taken = Timestamp(reader.u64()?);
-        reader.end()?;
+        reader.expect_end()?;
         Ok(Self { cluster, position: LogPosition::new(term, index), taken })
     }
 }
@@ -105,7 +106,7 @@ pub fn write(head: &Head, state: &Captured, to: &mut dyn Write) -> io::Result<()
     state.write(to)
 }
 
-fn invalid(why: &str) -> io::Error {
+fn invalid_data(why: &str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, why)
 }
 
@@ -114,18 +115,18 @@ mod tests {
     use super::*;
     use crate::leaderboard::Leaderboard;
 
-    fn head() -> Head {
+    fn sample_head() -> Head {
         let position = LogPosition::new(Term(3), LogIndex(70));
         Head { cluster: "zoë's".to_owned(), position, taken: Timestamp(1_000) }
     }
 
     #[test]
-    fn what_is_written_can_be_read_and_nothing_else() {
+    fn backup_round_trips_and_rejects_corrupt_header() {
         let mut bytes = Vec::new();
         let state = Leaderboard::default();
-        write(&head(), &state.capture(), &mut bytes).unwrap();
+        write(&sample_head(), &state.capture(), &mut bytes).unwrap();
         let mut rest = &bytes[..];
-        assert_eq!(Head::read(&mut rest).unwrap(), head());
+        assert_eq!(Head::read(&mut rest).unwrap(), sample_head());
         assert_eq!(Leaderboard::from_snapshot(rest).unwrap().digest(), state.digest());
         let length = bytes.len() - rest.len();
         for at in 0..length {
@@ -139,9 +140,9 @@ mod tests {
     }
 
     #[test]
-    fn it_stays_readable() {
+    fn backup_header_format_is_stable() {
         let bytes =
             b"LBBACKUP\x01\x06zo\xc3\xab's\x03\0\0\0\0\0\0\0\x46\0\0\0\0\0\0\0\xe8\x03\0\0\0\0\0\0";
-        assert_eq!(&head().encode()[..bytes.len()], bytes);
+        assert_eq!(&sample_head().encode()[..bytes.len()], bytes);
     }
 }

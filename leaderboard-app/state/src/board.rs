@@ -6,11 +6,11 @@ use std::sync::Arc;
 use bytes::BufMut;
 use raft_state_machine::{LogIndex, Timestamp};
 
-use crate::discard::discard;
+use crate::discard::drop_in_background;
 use crate::encoding::codec;
 use crate::encoding::digest::Digest;
-use crate::ranking::history::Recent;
-use crate::ranking::names::{Names, Search};
+use crate::ranking::history::RecentChanges;
+use crate::ranking::names::{NameLookup, Names};
 use crate::ranking::standings::{Place, Scope, Scores, Standings};
 use crate::reply::{Outcome, Receipt, Refusal};
 use crate::rules::{Operator, Order, Rules, RulesChange};
@@ -21,7 +21,7 @@ mod season;
 mod set_time;
 
 pub use season::{Season, SeasonKind};
-pub(crate) use season::{SeasonState, Until};
+pub(crate) use season::{SeasonEnd, SeasonState};
 
 /// How many players one change of the rules may remove from a board, unless the command allows any
 /// number.
@@ -29,7 +29,7 @@ pub(crate) const DROPPED_AT_ONCE: u64 = 100_000;
 
 /// The entry that makes a change.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct By {
+pub(crate) struct ApplyContext {
     pub(crate) index: LogIndex,
     pub(crate) now: Timestamp,
 }
@@ -63,11 +63,11 @@ pub(crate) struct BoardState {
 }
 
 impl BoardState {
-    /// Creates a board without players. It has no season until [`BoardState::turn`].
+    /// Creates a board without players. It has no season until [`BoardState::roll_over_seasons`].
     pub(crate) fn new(id: BoardId, rules: Rules, created: LogIndex) -> Self {
         let scope = Scope { board: id.clone(), season: None };
         let mut all_time = Standings::new(scope, &rules);
-        all_time.begin_at(created);
+        all_time.start_history_at(created);
         Self::from_parts(id, rules, created, all_time, Vec::new(), Vec::new())
     }
 
@@ -82,21 +82,21 @@ impl BoardState {
     ) -> Self {
         let mut board =
             Self { id, created, rules, all_time, open, ended, next_end: Timestamp::default() };
-        board.next_end = board.first_end();
+        board.next_end = board.compute_next_end();
         board
     }
 
     /// The board `default` before the first entry.
-    pub(crate) fn of_votes() -> Self {
+    pub(crate) fn default_board() -> Self {
         Self::new(BoardId::default(), Rules::of_votes(), LogIndex::default())
     }
 
-    fn is_of_votes(&self) -> bool {
+    fn is_default_board(&self) -> bool {
         self.id == BoardId::default()
     }
 
     /// A read-only view of the board, with the names of its players.
-    pub(crate) const fn with<'a>(&'a self, names: &'a Names) -> Board<'a> {
+    pub(crate) const fn view<'a>(&'a self, names: &'a Names) -> Board<'a> {
         Board { state: self, names }
     }
 
@@ -111,23 +111,30 @@ impl BoardState {
                 bytes.put_u8(b'r');
                 codec::put_short_text(bytes, self.id.as_str());
                 bytes.put_u64_le(self.created.0);
-                RulesChange::of_default(&self.rules).put(bytes);
+                RulesChange::diff_from_default(&self.rules).encode_into(bytes);
             };
-            codec::small(put, |bytes| digest.add(bytes));
+            codec::with_stack_buffer(put, |bytes| digest.add(bytes));
         }
         digest
     }
 
-    /// Searches for the players of these scores, and reads what [`BoardState::submit_of`] will need
+    /// Searches for the players of these scores, and reads what [`BoardState::submit_with_lookup`] will need
     /// for them, which makes it faster.
-    pub(crate) fn search_all(&self, names: &Names, scores: &[Submission<'_>]) -> Vec<Search> {
+    pub(crate) fn look_up_players(
+        &self,
+        names: &Names,
+        scores: &[Submission<'_>],
+    ) -> Vec<NameLookup> {
         let players = scores.iter().map(|score| score.player);
-        let begun = names.begin_all(players.clone());
-        let players: Vec<Search> =
-            begun.into_iter().zip(players).map(|(begun, name)| names.go_on(begun, name)).collect();
+        let begun = names.begin_lookups(players.clone());
+        let players: Vec<NameLookup> = begun
+            .into_iter()
+            .zip(players)
+            .map(|(begun, name)| names.resume_lookup(begun, name))
+            .collect();
         let numbers = players.iter().map(|player| player.number);
         let scores: Vec<_> = numbers.zip(scores.iter().map(|it| it.score)).collect();
-        for standings in self.rankings() {
+        for standings in self.open_rankings() {
             standings.prefetch(&self.rules, &scores);
         }
         players
@@ -140,29 +147,29 @@ impl BoardState {
         names: &mut Names,
         submission: &Submission<'_>,
         season: Option<usize>,
-        by: By,
+        by: ApplyContext,
     ) -> Outcome {
-        let player = names.search(submission.player);
-        self.submit_of(names, submission, player, season, by)
+        let player = names.look_up(submission.player);
+        self.submit_with_lookup(names, submission, player, season, by)
     }
 
     /// The same after a search for the player.
-    pub(crate) fn submit_of(
+    pub(crate) fn submit_with_lookup(
         &mut self,
         names: &mut Names,
         submission: &Submission<'_>,
-        player: Search,
+        player: NameLookup,
         season: Option<usize>,
-        by: By,
+        by: ApplyContext,
     ) -> Outcome {
         let Submission { player: name, score, metadata } = *submission;
         if metadata.is_some_and(|it| it.len() > usize::from(self.rules.metadata_bytes_max)) {
             return Outcome::Refused(Refusal::MetadataTooLong);
         }
-        let mut player = names.go_on(player, name);
-        for standings in self.rankings() {
+        let mut player = names.resume_lookup(player, name);
+        for standings in self.open_rankings() {
             let previous = place_of(standings, player.number).map(|place| place.score);
-            let next = self.rules.next(previous, score);
+            let next = self.rules.next_score(previous, score);
             let is_good = |next| previous == Some(next) || self.rules.bounds.hold(next);
             if !next.is_some_and(is_good) {
                 let score_now = previous.unwrap_or_default();
@@ -171,7 +178,7 @@ impl BoardState {
         }
         let Self { rules, all_time, open, .. } = self;
         let mut settle =
-            |standings| settle(standings, rules, names, submission, &mut player, by.index);
+            |standings| apply_score(standings, rules, names, submission, &mut player, by.index);
         let mut told = settle(all_time);
         for (at, open) in open.iter_mut().enumerate() {
             let outcome = settle(&mut open.standings);
@@ -184,22 +191,22 @@ impl BoardState {
 
     /// Ends the seasons whose time is over, and keeps the changes of the open rankings by this entry
     /// and all later ones in `recent`.
-    pub(crate) fn prepare(&mut self, recent: &Arc<Recent>, by: By) {
-        self.turn(by);
-        self.all_time.keep_changes_in(recent, by.index);
+    pub(crate) fn prepare_for_entry(&mut self, recent: &Arc<RecentChanges>, by: ApplyContext) {
+        self.roll_over_seasons(by);
+        self.all_time.attach_history(recent, by.index);
         for season in &mut self.open {
-            season.standings.keep_changes_in(recent, by.index);
+            season.standings.attach_history(recent, by.index);
         }
     }
 
     /// The rankings in which a submission counts.
-    pub(crate) fn rankings(&self) -> impl Iterator<Item = &Standings> {
+    pub(crate) fn open_rankings(&self) -> impl Iterator<Item = &Standings> {
         std::iter::once(&self.all_time).chain(self.open.iter().map(|season| &season.standings))
     }
 
     /// All rankings, including those of ended seasons.
     pub(crate) fn all_rankings(&self) -> impl Iterator<Item = &Standings> {
-        self.rankings().chain(self.ended.iter().map(|season| &season.standings))
+        self.open_rankings().chain(self.ended.iter().map(|season| &season.standings))
     }
 
     fn all_rankings_mut(&mut self) -> impl Iterator<Item = &mut Standings> {
@@ -209,7 +216,7 @@ impl BoardState {
 
     /// Removes a player from all rankings, including those of ended seasons. Returns false if the
     /// player was on none.
-    pub(crate) fn remove(&mut self, number: u32, name: &str, by: By) -> bool {
+    pub(crate) fn remove_player(&mut self, number: u32, name: &str, by: ApplyContext) -> bool {
         let mut was_there = false;
         for standings in self.all_rankings_mut() {
             was_there |= standings.remove(number, name, by.index);
@@ -218,16 +225,16 @@ impl BoardState {
     }
 
     /// The number of the open season with this name, for [`BoardState::submit`].
-    pub(crate) fn open_season(&self, name: &str) -> Option<usize> {
-        self.open.iter().position(|season| season.is_called(name))
+    pub(crate) fn find_open_season(&self, name: &str) -> Option<usize> {
+        self.open.iter().position(|season| season.has_name(name))
     }
 
     /// Ends the seasons whose time is over, and begins the next ones.
-    pub(crate) fn turn(&mut self, by: By) {
+    pub(crate) fn roll_over_seasons(&mut self, by: ApplyContext) {
         let now = by.now;
         if now >= self.next_end {
             self.end_seasons(
-                |season| matches!(season.until, Until::Planned(end) if end <= now),
+                |season| matches!(season.until, SeasonEnd::Planned(end) if end <= now),
                 now,
             );
             self.begin_seasons(by);
@@ -240,15 +247,15 @@ impl BoardState {
     }
 
     /// The latest begin of an open calendar season.
-    pub(crate) fn last_begin(&self) -> Timestamp {
+    pub(crate) fn latest_season_start(&self) -> Timestamp {
         let of_calendar = self.open.iter().filter(|season| season.kind != SeasonKind::Named);
         of_calendar.map(|season| season.from).max().unwrap_or_default()
     }
 
-    fn first_end(&self) -> Timestamp {
+    fn compute_next_end(&self) -> Timestamp {
         let ends = self.open.iter().filter_map(|season| match season.until {
-            Until::Planned(end) => Some(end),
-            Until::Open | Until::Ended(_) => None,
+            SeasonEnd::Planned(end) => Some(end),
+            SeasonEnd::Open | SeasonEnd::Ended(_) => None,
         });
         ends.min().unwrap_or(Timestamp(u64::MAX))
     }
@@ -261,10 +268,10 @@ impl BoardState {
                 self.ended.push(season);
             }
         }
-        self.forget_seasons();
+        self.prune_ended_seasons();
     }
 
-    fn forget_seasons(&mut self) {
+    fn prune_ended_seasons(&mut self) {
         let kept = usize::from(self.rules.seasons_kept);
         for kind in SeasonKind::ALL {
             let of_kind = self.ended.iter().filter(|season| season.kind == kind).count();
@@ -275,92 +282,94 @@ impl BoardState {
                 goes
             };
             for season in self.ended.extract_if(.., |season| goes(season)) {
-                discard(season);
+                drop_in_background(season);
             }
         }
     }
 
-    fn begin_seasons(&mut self, by: By) {
+    fn begin_seasons(&mut self, by: ApplyContext) {
         let now = by.now;
         for window in self.rules.windows.iter() {
             let kind = SeasonKind::Calendar(window);
             if !self.open.iter().any(|season| season.kind == kind) {
-                let span = window.at(now);
-                let until = Until::Planned(span.until);
-                let before = self.ended.iter().position(|season| season.is_called(&span.label));
+                let span = window.span_at(now);
+                let until = SeasonEnd::Planned(span.until);
+                let before = self.ended.iter().position(|season| season.has_name(&span.label));
                 let season = match before.map(|at| self.ended.remove(at)) {
                     // The season goes on: the rules had left it out for a part of its time.
-                    Some(season) if !season.ended_at(span.until) => SeasonState { until, ..season },
+                    Some(season) if !season.ended_at_or_after(span.until) => {
+                        SeasonState { until, ..season }
+                    }
                     // There is none, or its scores date from when the clock was ahead and do not
                     // belong to this time.
                     other => {
-                        other.into_iter().for_each(discard);
+                        other.into_iter().for_each(drop_in_background);
                         SeasonState::new(&self.id, &self.rules, kind, &span.label, span.from, until)
                     }
                 };
-                self.begin(season, by.index);
+                self.begin_season(season, by.index);
             }
         }
         if let Some(name) = &self.rules.season
             && !self.open.iter().any(|season| season.kind == SeasonKind::Named)
         {
             let (kind, name) = (SeasonKind::Named, name.as_str());
-            let season = SeasonState::new(&self.id, &self.rules, kind, name, now, Until::Open);
-            self.begin(season, by.index);
+            let season = SeasonState::new(&self.id, &self.rules, kind, name, now, SeasonEnd::Open);
+            self.begin_season(season, by.index);
         }
-        self.next_end = self.first_end();
+        self.next_end = self.compute_next_end();
     }
 
-    fn begin(&mut self, mut season: SeasonState, index: LogIndex) {
-        season.standings.begin_at(index);
+    fn begin_season(&mut self, mut season: SeasonState, index: LogIndex) {
+        season.standings.start_history_at(index);
         self.open.push(season);
     }
 
     /// How many players a change of the rules would remove from the rankings, because of its
     /// `capacity`.
-    pub(crate) fn dropped_by(&self, change: &RulesChange) -> u64 {
+    pub(crate) fn count_evictions(&self, change: &RulesChange) -> u64 {
         let capacity = change.applied_to(&self.rules).capacity;
         let capacity = capacity.map_or(u64::MAX, std::num::NonZeroU64::get);
-        self.rankings().map(|standings| standings.len().saturating_sub(capacity)).sum()
+        self.open_rankings().map(|standings| standings.len().saturating_sub(capacity)).sum()
     }
 
     /// Changes the rules, if that removes at most `dropped_max` players.
     ///
     /// # Errors
     /// A refusal, if the rules are not valid or do not fit the board; they then stay as they were.
-    pub(crate) fn change(
+    pub(crate) fn change_rules(
         &mut self,
         names: &Names,
         change: &RulesChange,
         dropped_max: u64,
-        by: By,
+        by: ApplyContext,
     ) -> Result<(), Refusal> {
-        self.turn(by);
+        self.roll_over_seasons(by);
         let rules = change.applied_to(&self.rules);
         if !rules.are_valid() {
             return Err(Refusal::InvalidRules);
         }
-        let same_order = rules.rank_like(&self.rules);
+        let same_order = rules.has_same_ranking(&self.rules);
         // A vote always counts, so this board ranks votes in one way and has no capacity limit.
-        if self.is_of_votes() && (!same_order || rules.capacity.is_some()) {
+        if self.is_default_board() && (!same_order || rules.capacity.is_some()) {
             return Err(Refusal::BoardOfVotes);
         }
         if !same_order && self.all_rankings_mut().any(|standings| standings.len() > 0) {
             return Err(Refusal::BoardNotEmpty);
         }
         let new_name = rules.season.as_ref().filter(|_| rules.season != self.rules.season);
-        if new_name.is_some_and(|new| self.ended.iter().any(|old| old.is_called(new.as_str()))) {
+        if new_name.is_some_and(|new| self.ended.iter().any(|old| old.has_name(new.as_str()))) {
             return Err(Refusal::SeasonOver);
         }
         let capacity = rules.capacity.map_or(u64::MAX, std::num::NonZeroU64::get);
-        if self.dropped_by(change) > dropped_max {
+        if self.count_evictions(change) > dropped_max {
             return Err(Refusal::TooManyToDrop);
         }
         let before = std::mem::replace(&mut self.rules, rules);
         if !same_order {
             let created = self.created;
             *self = Self::new(self.id.clone(), self.rules.clone(), created);
-            self.all_time.begin_at(by.index);
+            self.all_time.start_history_at(by.index);
         }
         let Self { rules, all_time, open, .. } = self;
         let open = open.iter_mut().map(|season| &mut season.standings);
@@ -383,18 +392,18 @@ fn place_of(standings: &Standings, player: Option<u32>) -> Option<Place> {
 }
 
 /// Puts a checked score into one ranking.
-fn settle(
+fn apply_score(
     standings: &mut Standings,
     rules: &Rules,
     names: &mut Names,
     submission: &Submission<'_>,
-    player: &mut Search,
+    player: &mut NameLookup,
     by: LogIndex,
 ) -> Outcome {
     let Submission { player: name, score: submitted, metadata } = *submission;
     let place = place_of(standings, player.number);
     let previous = place.map(|place| place.score);
-    let score = rules.next(previous, submitted).expect("it was checked for all rankings");
+    let score = rules.next_score(previous, submitted).expect("it was checked for all rankings");
     let receipt = |rank, of| Receipt { previous, score, rank, of };
     if let (Some(number), Some(place)) = (player.number, place)
         && place.score == score
@@ -414,8 +423,8 @@ fn settle(
         // A player who does not get on the board leaves nothing in the state, not even the name.
         return Outcome::NotImproved(receipt(0, standings.len()));
     }
-    let number = names.number_with(player, name);
-    let rank = standings.put(number, name, score, by);
+    let number = names.intern_with_lookup(player, name);
+    let rank = standings.set_score(number, name, score, by);
     standings.set_metadata(number, name, metadata);
     standings.keep_best(capacity, names.texts(), by);
     let is_better = previous.is_none_or(|previous| match rules.order {
@@ -469,7 +478,7 @@ impl<'a> Board<'a> {
     #[must_use]
     pub fn season(self, name: &str) -> Option<Season<'a>> {
         let mut seasons = self.state.open.iter().chain(&self.state.ended);
-        let found = seasons.find(|season| season.is_meant_by(name));
+        let found = seasons.find(|season| season.matches_name_or_alias(name));
         found.map(|season| Season::new(season, self.names))
     }
 

@@ -50,14 +50,14 @@ impl BoardTime {
                 bytes.put_u8(b't');
                 bytes.put_u64_le(self.behind_ms);
             };
-            codec::small(put, |bytes| digest.add(bytes));
+            codec::with_stack_buffer(put, |bytes| digest.add(bytes));
         }
         digest
     }
 
     /// The change that a leader should propose when its clock shows `now`. `latest` is the
     /// timestamp of the newest entry, `next_turn` the end of the next season.
-    pub(crate) fn next(
+    pub(crate) fn due_change(
         self,
         now: Timestamp,
         latest: Timestamp,
@@ -79,23 +79,23 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_time_of_the_boards_goes_on_until_that_of_the_log_does() {
+    fn board_time_advances_until_clock_reaches_log_time() {
         let mut time = BoardTime::default();
         let (log, minute) = (Timestamp(100 * STEP_MS), |minute| Timestamp(minute * STEP_MS));
-        assert_eq!(time.next(minute(5), log, Some(minute(200))), None, "nobody has set it");
+        assert_eq!(time.due_change(minute(5), log, Some(minute(200))), None, "nobody has set it");
         time.set(minute(5), log);
         assert_eq!(time.at(log), minute(5));
-        assert_eq!(time.next(Timestamp(minute(6).0 - 1), log, None), None);
+        assert_eq!(time.due_change(Timestamp(minute(6).0 - 1), log, None), None);
         let now = Some(Change::SetTime { now: minute(6), back: false });
-        assert_eq!(time.next(minute(6), log, None), now);
+        assert_eq!(time.due_change(minute(6), log, None), now);
         let soon = Timestamp(minute(5).0 + 1);
         let now = Some(Change::SetTime { now: soon, back: false });
-        assert_eq!(time.next(soon, log, Some(soon)), now, "a day is over");
+        assert_eq!(time.due_change(soon, log, Some(soon)), now, "a day is over");
         // The clock has reached the log.
         let late = Timestamp(log.0 + 3);
-        assert!(time.next(late, log, None).is_some());
+        assert!(time.due_change(late, log, None).is_some());
         time.set(late, Timestamp(late.0 + 20));
         assert_eq!(time, BoardTime::default());
-        assert_eq!(time.next(late, late, Some(late)), Some(Change::Turn));
+        assert_eq!(time.due_change(late, late, Some(late)), Some(Change::Turn));
     }
 }

@@ -31,7 +31,7 @@ impl Window {
     pub const ALL: [Self; 3] = [Self::Day, Self::Week, Self::Month];
 
     /// The day, week or month that contains this moment. The last ones of the year 9998 never end.
-    pub(crate) fn at(self, moment: Timestamp) -> Span {
+    pub(crate) fn span_at(self, moment: Timestamp) -> Span {
         let day = day_of(moment);
         let (label, from, until) = match self {
             Self::Day => {
@@ -55,8 +55,8 @@ impl Window {
                 (format!("{year:04}-{:02}", u8::from(month)), from, until)
             }
         };
-        let until = if until > last_day() { Timestamp(u64::MAX) } else { begin_of(until) };
-        Span { label, from: begin_of(from), until }
+        let until = if until > last_day() { Timestamp(u64::MAX) } else { start_of_day(until) };
+        Span { label, from: start_of_day(from), until }
     }
 }
 
@@ -71,7 +71,7 @@ fn day_of(moment: Timestamp) -> Date {
     time.map_or(last_day(), |time| time.date().min(last_day()))
 }
 
-fn begin_of(day: Date) -> Timestamp {
+fn start_of_day(day: Date) -> Timestamp {
     let seconds = day.midnight().assume_utc().unix_timestamp();
     // The week of the first day of 1970 began in 1969.
     Timestamp(u64::try_from(seconds).unwrap_or_default() * 1000)
@@ -86,11 +86,11 @@ mod tests {
     use super::*;
 
     fn labels(seconds: u64) -> [String; 3] {
-        Window::ALL.map(|window| window.at(Timestamp(seconds * 1000)).label)
+        Window::ALL.map(|window| window.span_at(Timestamp(seconds * 1000)).label)
     }
 
     #[test]
-    fn they_are_called_as_in_iso_8601() {
+    fn calendar_labels_follow_iso_8601() {
         assert_eq!(labels(0), ["1970-01-01", "1970-W01", "1970-01"]);
         // 2027-01-01 is a Friday, and belongs to the last week of the previous year.
         assert_eq!(labels(1_798_761_600), ["2027-01-01", "2026-W53", "2027-01"]);
@@ -101,18 +101,18 @@ mod tests {
     proptest! {
         /// Each moment is in exactly one span of each kind, and the next span begins where it ends.
         #[test]
-        fn they_follow_each_other(
+        fn calendar_spans_are_contiguous(
             moment in prop_oneof![0_u64..4_000_000_000_000, any::<u64>()],
         ) {
             let moment = Timestamp(moment);
             for window in Window::ALL {
-                let span = window.at(moment);
+                let span = window.span_at(moment);
                 prop_assert!(span.from <= moment);
-                prop_assert_eq!(&window.at(span.from), &span);
-                prop_assert_eq!(&window.at(Timestamp(span.until.0 - 1)), &span);
+                prop_assert_eq!(&window.span_at(span.from), &span);
+                prop_assert_eq!(&window.span_at(Timestamp(span.until.0 - 1)), &span);
                 if span.until.0 < u64::MAX {
                     prop_assert!(moment < span.until);
-                    prop_assert_eq!(window.at(span.until).from, span.until);
+                    prop_assert_eq!(window.span_at(span.until).from, span.until);
                 }
             }
         }

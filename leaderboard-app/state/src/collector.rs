@@ -6,10 +6,10 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 
 use crate::board::BoardState;
-use crate::ranking::by_number::ByNumber;
-use crate::ranking::history::Recent;
+use crate::ranking::history::RecentChanges;
 use crate::ranking::names::Names;
 use crate::ranking::place::Place;
+use crate::ranking::sparse_array::SparseArray;
 use crate::types::BoardId;
 
 /// A collection begins when a quarter as many names have come or gone as the last one has left, but
@@ -23,9 +23,9 @@ const WORK_AFTER_MANY: usize = 1 << 16;
 
 /// The progress of collections.
 #[derive(Clone, Debug)]
-pub(crate) struct Collector {
+pub(crate) struct NameCollector {
     phase: Phase,
-    /// [`Names::added`] at the last step.
+    /// [`Names::total_added`] at the last step.
     added: u64,
     /// How many more names may come or go before the next collection.
     turnover_left: u64,
@@ -36,34 +36,34 @@ pub(crate) struct Collector {
 #[derive(Clone, Debug)]
 enum Phase {
     Idle,
-    Marking(Marking),
+    Marking(MarkCursor),
     Sweeping,
 }
 
 /// A walk through all rankings.
 #[derive(Clone, Debug, Default)]
-struct Marking {
+struct MarkCursor {
     board: Option<BoardId>,
     /// The rankings of `board` that are left, as they were when the walk reached it.
-    rankings: Vec<ByNumber<Place>>,
+    rankings: Vec<SparseArray<Place>>,
     /// The next number in the last of them.
     next: usize,
 }
 
-impl Collector {
+impl NameCollector {
     /// A collector for names that are all in use.
     pub(crate) fn new(names: &Names) -> Self {
-        let (added, turnover_left) = (names.added(), turnover_for(names));
+        let (added, turnover_left) = (names.total_added(), collection_threshold(names));
         Self { phase: Phase::Idle, added, turnover_left, extra_work: 0 }
     }
 
     /// Notes that a player was removed.
-    pub(crate) const fn one_has_left(&mut self) {
+    pub(crate) const fn on_player_removed(&mut self) {
         self.turnover_left = self.turnover_left.saturating_sub(1);
     }
 
     /// Asks for a collection as soon as possible.
-    pub(crate) const fn many_have_left(&mut self) {
+    pub(crate) const fn request_collection(&mut self) {
         (self.turnover_left, self.extra_work) = (0, WORK_AFTER_MANY);
     }
 
@@ -72,9 +72,9 @@ impl Collector {
         &mut self,
         names: &mut Names,
         boards: &BTreeMap<BoardId, BoardState>,
-        recent: &Recent,
+        recent: &RecentChanges,
     ) {
-        let new = names.added() - std::mem::replace(&mut self.added, names.added());
+        let new = names.total_added() - std::mem::replace(&mut self.added, names.total_added());
         self.turnover_left = self.turnover_left.saturating_sub(new);
         let mut work = WORK * (1 + new as usize) + std::mem::take(&mut self.extra_work);
         while work > 0 {
@@ -83,11 +83,11 @@ impl Collector {
                 Phase::Idle if self.turnover_left > 0 => return,
                 Phase::Idle => {
                     names.unmark_all();
-                    self.turnover_left = turnover_for(names);
-                    self.phase = Phase::Marking(Marking::default());
+                    self.turnover_left = collection_threshold(names);
+                    self.phase = Phase::Marking(MarkCursor::default());
                 }
                 Phase::Marking(marking) => {
-                    if !marking.go_on(names, boards) {
+                    if !marking.advance(names, boards) {
                         // Last, because it has players who left a ranking before the walk came.
                         recent.for_each_player(|player| names.mark(player as usize));
                         self.phase = Phase::Sweeping;
@@ -96,7 +96,7 @@ impl Collector {
                 Phase::Sweeping => match names.sweep() {
                     Some(freed) => work = work.saturating_sub(freed),
                     None => {
-                        self.turnover_left = self.turnover_left.min(turnover_for(names));
+                        self.turnover_left = self.turnover_left.min(collection_threshold(names));
                         self.phase = Phase::Idle;
                     }
                 },
@@ -105,13 +105,13 @@ impl Collector {
     }
 }
 
-fn turnover_for(names: &Names) -> u64 {
+fn collection_threshold(names: &Names) -> u64 {
     TURNOVER_MIN.max(names.len() as u64 / 4)
 }
 
-impl Marking {
+impl MarkCursor {
     /// Marks the players of a page, or turns to the next ranking or board. Returns false at the end.
-    fn go_on(&mut self, names: &mut Names, boards: &BTreeMap<BoardId, BoardState>) -> bool {
+    fn advance(&mut self, names: &mut Names, boards: &BTreeMap<BoardId, BoardState>) -> bool {
         let Some(places) = self.rankings.last() else {
             let after = self.board.as_ref().map_or(Bound::Unbounded, Bound::Excluded);
             let mut later = boards.range::<BoardId, _>((after, Bound::Unbounded));
@@ -120,7 +120,7 @@ impl Marking {
             self.board = Some(id.clone());
             return true;
         };
-        if let Some((first, page)) = places.page_from(self.next) {
+        if let Some((first, page)) = places.first_page_from(self.next) {
             for (number, _) in (first..).zip(page).filter(|(_, place)| place.exists()) {
                 names.mark(number);
             }

@@ -31,13 +31,13 @@ struct Shard {
 /// A part of a hash, which is not 0, and a number; or 0 for an empty slot.
 type Slot = u64;
 
-const fn slot(hash: u64, number: u32) -> Slot {
+const fn pack_slot(hash: u64, number: u32) -> Slot {
     (hash | 1) << 32 | number as u64
 }
 
 /// Truncates the slot to its number on purpose.
 #[expect(clippy::cast_possible_truncation)]
-const fn number(slot: Slot) -> u32 {
+const fn slot_value(slot: Slot) -> u32 {
     slot as u32
 }
 
@@ -48,8 +48,8 @@ impl HashIndex {
     /// The number with this hash for which `is_it` holds.
     pub(crate) fn find(&self, hash: u64, is_it: impl Fn(u32) -> bool) -> Option<u32> {
         let shard = self.shards.get(shard_of(hash))?;
-        let found = shard.find(hash, |slot| is_it(number(slot)))?;
-        Some(number(shard.slots[found]))
+        let found = shard.find(hash, |slot| is_it(slot_value(slot)))?;
+        Some(slot_value(shard.slots[found]))
     }
 
     /// Reads the places of these hashes, so that the processor waits for all of them together and
@@ -57,7 +57,7 @@ impl HashIndex {
     pub(crate) fn prefetch(&self, hashes: &[u64]) {
         let place = |hash: &u64| {
             let shard = self.shards.get(shard_of(*hash))?;
-            shard.slots.get(shard.home(slot(*hash, 0))).copied()
+            shard.slots.get(shard.home_slot(pack_slot(*hash, 0))).copied()
         };
         std::hint::black_box(hashes.iter().filter_map(place).fold(0, |all, slot| all ^ slot));
     }
@@ -67,13 +67,13 @@ impl HashIndex {
         if self.shards.is_empty() {
             self.shards.resize_with(SHARDS, Shard::default);
         }
-        self.shards[shard_of(hash)].insert(slot(hash, number));
+        self.shards[shard_of(hash)].insert(pack_slot(hash, number));
     }
 
     /// Removes a number that was inserted with this hash.
     pub(crate) fn remove(&mut self, hash: u64, number: u32) {
         if let Some(shard) = self.shards.get_mut(shard_of(hash))
-            && let Some(at) = shard.find(hash, |found| found == slot(hash, number))
+            && let Some(at) = shard.find(hash, |found| found == pack_slot(hash, number))
         {
             shard.remove(at);
         }
@@ -87,17 +87,17 @@ const fn shard_of(hash: u64) -> usize {
 impl Shard {
     /// The home slot of a hash: the hash, scaled to the length of the table, which need not be a
     /// power of two.
-    fn home(&self, slot: Slot) -> usize {
+    fn home_slot(&self, slot: Slot) -> usize {
         (((slot >> 32) * self.slots.len() as u64) >> 32) as usize
     }
 
-    fn after(&self, at: usize) -> usize {
+    fn next_slot(&self, at: usize) -> usize {
         if at + 1 == self.slots.len() { 0 } else { at + 1 }
     }
 
     fn find(&self, hash: u64, is_it: impl Fn(Slot) -> bool) -> Option<usize> {
-        let wanted = slot(hash, 0);
-        let mut at = self.home(wanted);
+        let wanted = pack_slot(hash, 0);
+        let mut at = self.home_slot(wanted);
         loop {
             let found = *self.slots.get(at)?;
             if found == 0 {
@@ -106,7 +106,7 @@ impl Shard {
             if found >> 32 == wanted >> 32 && is_it(found) {
                 return Some(at);
             }
-            at = self.after(at);
+            at = self.next_slot(at);
         }
     }
 
@@ -118,17 +118,17 @@ impl Shard {
                 self.slots.len().checked_ilog2().map_or(4, |log| self.slots.len() + (1 << log) / 4);
             let before = std::mem::replace(&mut self.slots, vec![0; len]);
             for slot in before.into_iter().filter(|slot| *slot != 0) {
-                self.place(slot);
+                self.put_in_free_slot(slot);
             }
         }
-        self.place(slot);
+        self.put_in_free_slot(slot);
         self.used += 1;
     }
 
-    fn place(&mut self, slot: Slot) {
-        let mut at = self.home(slot);
+    fn put_in_free_slot(&mut self, slot: Slot) {
+        let mut at = self.home_slot(slot);
         while self.slots[at] != 0 {
-            at = self.after(at);
+            at = self.next_slot(at);
         }
         self.slots[at] = slot;
     }
@@ -137,21 +137,21 @@ impl Shard {
     /// homes.
     fn remove(&mut self, at: usize) {
         let mut hole = at;
-        let mut next = self.after(at);
+        let mut next = self.next_slot(at);
         while self.slots[next] != 0 {
             let slot = self.slots[next];
-            if self.distance(self.home(slot), next) >= self.distance(hole, next) {
+            if self.probe_distance(self.home_slot(slot), next) >= self.probe_distance(hole, next) {
                 self.slots[hole] = slot;
                 hole = next;
             }
-            next = self.after(next);
+            next = self.next_slot(next);
         }
         self.slots[hole] = 0;
         self.used -= 1;
     }
 
     /// The number of steps from one slot to another, around the end if necessary.
-    fn distance(&self, from: usize, to: usize) -> usize {
+    fn probe_distance(&self, from: usize, to: usize) -> usize {
         if to >= from { to - from } else { to + self.slots.len() - from }
     }
 }
@@ -165,7 +165,7 @@ mod tests {
     proptest! {
         /// Uses so few hashes that many collide, at the end of a table, too.
         #[test]
-        fn agrees_with_a_list(
+        fn hash_index_matches_list_model(
             steps in prop::collection::vec((0_usize..400, any::<bool>()), 1..600),
             spread in prop::sample::select(vec![1_u64, 7, 64]),
         ) {

@@ -73,11 +73,11 @@ impl IdempotencyKey {
     /// # Errors
     /// If the text breaks the rules of [`IdempotencyKey`].
     pub fn new(key: &str) -> Result<Self, KeyError> {
-        Self::check(key).map(|()| Self(Arc::from(key)))
+        Self::validate(key).map(|()| Self(Arc::from(key)))
     }
 
     /// Checks whether the text can be a key.
-    pub(crate) fn check(key: &str) -> Result<(), KeyError> {
+    pub(crate) fn validate(key: &str) -> Result<(), KeyError> {
         if key.bytes().any(|byte| !matches!(byte, b' '..=b'~')) {
             return Err(KeyError::Character);
         }
@@ -122,7 +122,7 @@ pub struct Asked<'a> {
 
 /// The key for one score of a command with several. The first score has the command's key; the
 /// others have keys derived from it, in the form that takes the fewest bytes.
-pub(crate) fn part(key: &str, number: usize) -> Cow<'_, str> {
+pub(crate) fn derive_part_key(key: &str, number: usize) -> Cow<'_, str> {
     match number {
         0 => Cow::Borrowed(key),
         _ => {
@@ -134,7 +134,7 @@ pub(crate) fn part(key: &str, number: usize) -> Cow<'_, str> {
 
 /// Whether `leaderboard import` may have made this key. Its last batch can have any size, and it
 /// takes the keys of its other batches as proof that this one is still known.
-fn is_of_import(key: &str) -> bool {
+fn is_import_key(key: &str) -> bool {
     let hash = key.strip_prefix("import-of-").or_else(|| key.strip_prefix("import-"));
     hash.is_some_and(|hash| hash.len() == 32 && hash.bytes().all(|byte| byte.is_ascii_hexdigit()))
 }
@@ -240,8 +240,10 @@ impl IdempotencyTable {
     }
 
     /// An estimate of the memory of the table.
-    pub(crate) fn bytes(&self) -> usize {
-        self.records.bytes() + self.len() * HashIndex::NUMBER_BYTES + self.batches().bytes()
+    pub(crate) fn memory_bytes(&self) -> usize {
+        self.records.memory_bytes()
+            + self.len() * HashIndex::NUMBER_BYTES
+            + self.batches().memory_bytes()
     }
 
     /// Whether anything was decided under this key, so that a command with it changes nothing.
@@ -305,7 +307,7 @@ impl IdempotencyTable {
             return;
         }
         for _ in 0..self.limits.dropped_at_once {
-            if !self.oldest_may_go(timestamp) {
+            if !self.can_evict_oldest(timestamp) {
                 break;
             }
             self.drop_oldest();
@@ -326,7 +328,7 @@ impl IdempotencyTable {
             return false;
         }
         self.add_to_digest(asked, timestamp, decision);
-        let number = PackedKey::with(asked.key, |key| {
+        let number = PackedKey::with_packed(asked.key, |key| {
             self.records.push(&Record { key, fingerprint: asked.fingerprint, timestamp, decision })
         });
         self.numbers.insert(hash, number);
@@ -345,23 +347,23 @@ impl IdempotencyTable {
 
     /// Adds the record of a request with several scores to the digest only.
     pub(crate) fn add_batch_to_digest(&mut self, batch: &Batch) {
-        self.digest.add(&batch.hashed());
+        self.digest.add(&batch.digest_bytes());
     }
 
     /// Whether a trim up to this entry would find a record.
     #[doc(hidden)]
     #[must_use]
     pub fn has_any_through(&self, index: LogIndex) -> bool {
-        self.oldest_through(index).is_some() || self.batches.oldest_small_through(index).is_some()
+        self.oldest_up_to(index).is_some() || self.batches.oldest_small_up_to(index).is_some()
     }
 
     /// Drops old records. Those of imports go to the end of their queue, out of the way.
     pub(crate) fn trim(&mut self, through: LogIndex, count: u64) {
         for _ in 0..count.min(self.len() as u64) {
-            let Some(record) = self.oldest_through(through) else { break };
+            let Some(record) = self.oldest_up_to(through) else { break };
             let Record { key, fingerprint, timestamp, decision } = record;
             let mut kept = None;
-            key.with_text(|key| kept = is_of_import(key).then(|| key.to_owned()));
+            key.with_text(|key| kept = is_import_key(key).then(|| key.to_owned()));
             self.drop_oldest();
             if let Some(key) = &kept {
                 let _ = self.restore(Asked { key, fingerprint }, timestamp, decision);
@@ -370,18 +372,19 @@ impl IdempotencyTable {
         self.batches.trim(through, count, |key| self.hasher.hash_one(key));
     }
 
-    fn oldest_through(&self, index: LogIndex) -> Option<Record<'_>> {
+    fn oldest_up_to(&self, index: LogIndex) -> Option<Record<'_>> {
         let (_, oldest) = self.records.oldest()?;
         (oldest.decision.position.index <= index).then_some(oldest)
     }
 
     fn find(&self, hash: u64, key: &str) -> Option<Record<'_>> {
         // Most keys are new. Then no record has their hash, and they need not be packed here.
-        let has_key = |number| PackedKey::with(key, |key| self.records.has(number, key));
+        let has_key =
+            |number| PackedKey::with_packed(key, |key| self.records.has_key_at(number, key));
         self.records.get(self.numbers.find(hash, has_key)?)
     }
 
-    fn oldest_may_go(&self, now: Timestamp) -> bool {
+    fn can_evict_oldest(&self, now: Timestamp) -> bool {
         let is_old = |(_, oldest): (u32, Record<'_>)| {
             Duration::from_millis(now.0.saturating_sub(oldest.timestamp.0)) > self.limits.age
         };
@@ -401,7 +404,7 @@ impl IdempotencyTable {
     }
 }
 
-/// Passes the bytes of a record in the digest to `take`: `k`, and then those of [`Record::put`].
+/// Passes the bytes of a record in the digest to `take`: `k`, and then those of [`Record::encode_into`].
 fn with_digest_bytes(
     asked: Asked<'_>,
     timestamp: Timestamp,
@@ -413,7 +416,7 @@ fn with_digest_bytes(
         codec::put_short_text(bytes, asked.key);
         put_after_key(bytes, asked.fingerprint, timestamp, decision);
     };
-    codec::small(put, take);
+    codec::with_stack_buffer(put, take);
 }
 
 #[cfg(test)]
@@ -440,7 +443,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_are_short_and_printable() {
+    fn idempotency_key_must_be_short_printable_ascii() {
         assert!(IdempotencyKey::new(&"k".repeat(128)).is_ok());
         assert_eq!(IdempotencyKey::new(&"k".repeat(129)), Err(KeyError::Length(129)));
         assert_eq!(IdempotencyKey::new(""), Err(KeyError::Length(0)));
@@ -449,7 +452,7 @@ mod tests {
     }
 
     #[test]
-    fn the_same_request_is_answered_the_same_and_another_is_not() {
+    fn key_lookup_replays_only_matching_fingerprint() {
         let mut table = IdempotencyTable::default();
         assert_eq!(table.look_up(idempotency(1, 7).asked()), Known::No);
         table.remember(idempotency(1, 7).asked(), Timestamp(5), decision(3));
@@ -459,14 +462,14 @@ mod tests {
     }
 
     #[test]
-    fn the_default_keeps_what_the_documentation_promises() {
+    fn default_key_limits_match_documentation() {
         let Limits { kept_at_least, kept_at_most, age, .. } = Limits::default();
         assert!(kept_at_least >= 1_000_000 && kept_at_most > kept_at_least);
         assert_eq!(age, Duration::from_secs(600));
     }
 
     #[test]
-    fn a_key_of_a_batch_and_of_a_single_score_comes_back_twice() {
+    fn key_shared_by_batch_and_single_score_restores_both() {
         let (mut table, both) = (IdempotencyTable::default(), idempotency(1, 7));
         let (position, outcomes) = (decision(3).position, [Outcome::UnknownBoard; 2]);
         let batch = || Batch::new(both.key.as_str(), both.fingerprint, position, &outcomes);
@@ -479,7 +482,7 @@ mod tests {
         /// Compares the table with the rule in its plainest form: a list of all records ever, of
         /// which a suffix is kept.
         #[test]
-        fn keeps_what_the_limits_say(steps in prop::collection::vec(0_u64..60, 1..80)) {
+        fn key_eviction_follows_count_and_age_limits(steps in prop::collection::vec(0_u64..60, 1..80)) {
             let mut table = IdempotencyTable::with_limits(LIMITS);
             let mut times: Vec<u64> = Vec::new();
             let mut first = 0;

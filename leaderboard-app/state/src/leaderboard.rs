@@ -15,18 +15,18 @@ use raft_state_machine::{
 };
 
 use crate::agreement::Agreement;
-use crate::board::{Board, BoardState, By, DROPPED_AT_ONCE, Submission};
+use crate::board::{ApplyContext, Board, BoardState, DROPPED_AT_ONCE, Submission};
 use crate::board_time::BoardTime;
-use crate::collector::Collector;
-use crate::discard::discard;
+use crate::collector::NameCollector;
+use crate::discard::drop_in_background;
 use crate::encoding::digest::{Digest, Mark};
 use crate::idempotency::{self, Asked, Decision, IdempotencyTable, Known, Limits};
 use crate::log::change::{self, Change, ChangeCommand, Presence};
-use crate::log::command::{self, Vote};
+use crate::log::command::{self, VoteRef};
 use crate::log::condition::Condition;
 use crate::log::trim::TrimKeys;
 use crate::log::{VERSION, VERSION_2};
-use crate::ranking::history::Recent;
+use crate::ranking::history::RecentChanges;
 use crate::ranking::names::Names;
 use crate::ranking::standings::Standings;
 use crate::reply::{Outcome, Outcomes, Refusal, Replies, Reply};
@@ -40,13 +40,13 @@ pub const BOARDS_MAX: usize = 1000;
 #[derive(Clone, Debug)]
 pub struct Leaderboard {
     names: Names,
-    collector: Collector,
+    collector: NameCollector,
     boards: BTreeMap<BoardId, BoardState>,
     keys: IdempotencyTable,
     time: BoardTime,
     agreement: Agreement,
     /// The latest changes, for clients that follow a board and reconnect.
-    recent: Arc<Recent>,
+    recent: Arc<RecentChanges>,
     /// The newest timestamp of the entries that this node has applied since it restored a snapshot.
     latest: Timestamp,
     /// How many snapshots this node has restored since it started.
@@ -66,7 +66,7 @@ impl Leaderboard {
     /// Creates the initial state, with other limits on idempotency keys than the default.
     #[must_use]
     pub fn with_limits(limits: Limits) -> Self {
-        let boards = BTreeMap::from([(BoardId::default(), BoardState::of_votes())]);
+        let boards = BTreeMap::from([(BoardId::default(), BoardState::default_board())]);
         let keys = IdempotencyTable::with_limits(limits);
         Self::from_parts(Names::default(), boards, keys, BoardTime::default())
     }
@@ -79,7 +79,7 @@ impl Leaderboard {
         time: BoardTime,
     ) -> Self {
         let (agreement, latest) = (Agreement::default(), Timestamp::default());
-        let (recent, collector) = (Arc::default(), Collector::new(&names));
+        let (recent, collector) = (Arc::default(), NameCollector::new(&names));
         let (restores, last_removal) = (0, LogIndex(0));
         Self {
             names,
@@ -96,26 +96,26 @@ impl Leaderboard {
     }
 
     /// The names of players, and the state of each board, in the order of their names.
-    pub(crate) const fn parts(&self) -> (&Names, &BTreeMap<BoardId, BoardState>) {
+    pub(crate) const fn names_and_boards(&self) -> (&Names, &BTreeMap<BoardId, BoardState>) {
         (&self.names, &self.boards)
     }
 
     /// All boards, in the order of their names.
     pub fn boards(&self) -> impl ExactSizeIterator<Item = Board<'_>> {
-        self.boards.values().map(|board| board.with(&self.names))
+        self.boards.values().map(|board| board.view(&self.names))
     }
 
     /// The board with this name.
     #[must_use]
     pub fn board(&self, id: &BoardId) -> Option<Board<'_>> {
-        self.boards.get(id).map(|board| board.with(&self.names))
+        self.boards.get(id).map(|board| board.view(&self.names))
     }
 
     /// Whether this player is on any board, or was in one of its seasons.
     #[doc(hidden)]
     pub fn has_player(&self, player: &Player) -> bool {
         let number = self.names.number_of(player.as_str());
-        number.is_some_and(|number| self.boards.values().any(|board| board.has(number)))
+        number.is_some_and(|number| self.boards.values().any(|board| board.has_player(number)))
     }
 
     /// The known idempotency keys.
@@ -139,7 +139,8 @@ impl Leaderboard {
     /// months stand still for that long.
     #[doc(hidden)]
     pub fn ahead_of(&self, now: Timestamp) -> Duration {
-        let begun = self.boards.values().map(BoardState::last_begin).max().unwrap_or_default();
+        let begun =
+            self.boards.values().map(BoardState::latest_season_start).max().unwrap_or_default();
         let time = self.time.at(self.latest).max(begun);
         Duration::from_millis(time.0.saturating_sub(now.0))
     }
@@ -147,7 +148,7 @@ impl Leaderboard {
     /// The change that the leader should propose now; `now` is the clock of the cluster.
     #[doc(hidden)]
     pub fn due(&self, now: Timestamp) -> Option<Change<'static>> {
-        self.time.next(now, self.latest, self.next_turn())
+        self.time.due_change(now, self.latest, self.next_turn())
     }
 
     /// The newest timestamp of the entries that this node has applied since it restored a snapshot.
@@ -189,14 +190,14 @@ impl Leaderboard {
         command: &[u8],
     ) -> Reply {
         let decided = |outcome| Reply { position, replayed: false, outcome };
-        let vote = match Vote::read(command) {
+        let vote = match VoteRef::read(command) {
             Ok(vote) => vote,
             Err(error) => {
                 tracing::warn!(target: "leaderboard_app::leaderboard", %position, %error, "the entry holds a command that is not readable");
                 return decided(Outcome::Unreadable);
             }
         };
-        let by = By { index: position.index, now: self.time.at(timestamp) };
+        let by = ApplyContext { index: position.index, now: self.time.at(timestamp) };
         let Some(asked) = vote.idempotency else {
             return decided(self.add_vote(&vote, by));
         };
@@ -214,14 +215,18 @@ impl Leaderboard {
     }
 
     /// The board, ready for the changes of this entry, and the names of all players.
-    fn prepared(&mut self, board: &str, by: By) -> Result<(&mut BoardState, &mut Names), Outcome> {
+    fn prepare_board(
+        &mut self,
+        board: &str,
+        by: ApplyContext,
+    ) -> Result<(&mut BoardState, &mut Names), Outcome> {
         let board = self.boards.get_mut(board).ok_or(Outcome::UnknownBoard)?;
-        board.prepare(&self.recent, by);
+        board.prepare_for_entry(&self.recent, by);
         Ok((board, &mut self.names))
     }
 
-    fn add_vote(&mut self, vote: &Vote<'_>, by: By) -> Outcome {
-        let (board, names) = match self.prepared(vote.board, by) {
+    fn add_vote(&mut self, vote: &VoteRef<'_>, by: ApplyContext) -> Outcome {
+        let (board, names) = match self.prepare_board(vote.board, by) {
             Ok(found) => found,
             Err(unknown) => return unknown,
         };
@@ -258,7 +263,7 @@ impl Leaderboard {
         match asked.map_or(Known::No, |asked| self.keys.look_up(asked)) {
             Known::Decided(first) => {
                 let asked = asked.expect("only a key is known");
-                let outcomes = self.decided_before(asked, first.outcome, count);
+                let outcomes = self.replay_outcomes(asked, first.outcome, count);
                 return Replies::new(first.position, true, outcomes);
             }
             Known::ForAnother => return decided(Outcomes::Single(Outcome::KeyReused)),
@@ -269,24 +274,24 @@ impl Leaderboard {
             let now = if back { now } else { now.max(self.time.at(timestamp)) };
             self.time.set(now, timestamp);
         }
-        let by = By { index: position.index, now: self.time.at(timestamp) };
+        let by = ApplyContext { index: position.index, now: self.time.at(timestamp) };
         let unwanted =
-            || (!self.is_wanted(&change, &condition)).then_some(Refusal::ConditionFailed);
+            || (!self.precondition_holds(&change, &condition)).then_some(Refusal::ConditionFailed);
         let outcomes = match veto.or_else(unwanted) {
             Some(refusal) => Outcomes::Single(Outcome::Refused(refusal)),
-            None => self.carry_out(&change, is_v1, by).unwrap_or_else(Outcomes::Single),
+            None => self.execute(&change, is_v1, by).unwrap_or_else(Outcomes::Single),
         };
         if let Outcomes::Single(Outcome::PlayerRemoved { .. } | Outcome::PlayerRenamed { .. }) =
             outcomes
         {
             self.last_removal = position.index;
-            self.collector.one_has_left();
+            self.collector.on_player_removed();
         }
         if let Some(asked) = asked {
             let all = outcomes.as_slice();
             let adds_scores = count > 0;
             if version != VERSION_2 || adds_scores || !all.iter().all(Outcome::is_refusal) {
-                self.remember(asked, timestamp, position, all, is_v1);
+                self.record_outcomes(asked, timestamp, position, all, is_v1);
             }
         }
         decided(outcomes)
@@ -294,7 +299,7 @@ impl Leaderboard {
 
     /// Whether the condition holds for the board that the change is about, or for all of them. What
     /// does not exist is refused without it, unless the change would create it.
-    fn is_wanted(&self, change: &Change<'_>, condition: &Condition) -> bool {
+    fn precondition_holds(&self, change: &Change<'_>, condition: &Condition) -> bool {
         if *condition == Condition::Always {
             return true;
         }
@@ -315,7 +320,7 @@ impl Leaderboard {
 
     /// Remembers the outcomes of a new command under its key: several in one record, or for version
     /// 1 (`one_by_one`) each in its own.
-    fn remember(
+    fn record_outcomes(
         &mut self,
         asked: Asked<'_>,
         timestamp: Timestamp,
@@ -327,19 +332,19 @@ impl Leaderboard {
             return self.keys.remember_batch(asked, position, outcomes);
         }
         for (number, outcome) in outcomes.iter().enumerate() {
-            let key = idempotency::part(asked.key, number);
+            let key = idempotency::derive_part_key(asked.key, number);
             let decision = Decision { position, outcome: *outcome };
             self.keys.remember(Asked { key: &key, ..asked }, timestamp, decision);
         }
     }
 
     /// The earlier decision under a key: one outcome for each of `count` scores, or one for all.
-    fn decided_before(&self, asked: Asked<'_>, first: Outcome, count: usize) -> Outcomes {
-        if count == 0 || first.is_of_all() {
+    fn replay_outcomes(&self, asked: Asked<'_>, first: Outcome, count: usize) -> Outcomes {
+        if count == 0 || first.applies_to_whole_command() {
             return Outcomes::Single(first);
         }
         let of_part = |number| {
-            let key = idempotency::part(asked.key, number);
+            let key = idempotency::derive_part_key(asked.key, number);
             match self.keys.look_up(Asked { key: &key, ..asked }) {
                 Known::Decided(decision) => decision.outcome,
                 // A client has used a key that equals one derived from this key.
@@ -350,7 +355,12 @@ impl Leaderboard {
     }
 
     /// An error refuses the whole change.
-    fn carry_out(&mut self, change: &Change<'_>, is_v1: bool, by: By) -> Result<Outcomes, Outcome> {
+    fn execute(
+        &mut self,
+        change: &Change<'_>,
+        is_v1: bool,
+        by: ApplyContext,
+    ) -> Result<Outcomes, Outcome> {
         let outcome = match change {
             Change::Submit { board, season, scores } => {
                 return self.submit(board, *season, scores, by).map(Outcomes::PerScore);
@@ -363,18 +373,18 @@ impl Leaderboard {
             Change::DeleteBoard { board } => self.delete_board(board),
             Change::RemovePlayer { board, player } => self.remove_player(*board, player, by),
             Change::SetScore { board, season, score } => {
-                let (board, names) = self.prepared(board, by)?;
+                let (board, names) = self.prepare_board(board, by)?;
                 board.set_score(names, *season, score, by)
             }
             Change::RemoveFromSeason { board, season, player } => {
-                let (board, names) = self.prepared(board, by)?;
+                let (board, names) = self.prepare_board(board, by)?;
                 board.remove_from_season(season, names.number_of(player), player, by)
             }
             Change::RenamePlayer { player, to } => self.rename_player(player, to, by),
             Change::Turn => {
-                self.collector.many_have_left();
+                self.collector.request_collection();
                 for board in self.boards.values_mut() {
-                    board.turn(by);
+                    board.roll_over_seasons(by);
                 }
                 Outcome::BoardChanged
             }
@@ -398,13 +408,13 @@ impl Leaderboard {
         board: &str,
         season: Option<&str>,
         scores: &[Submission<'_>],
-        by: By,
+        by: ApplyContext,
     ) -> Result<Vec<Outcome>, Outcome> {
-        let (board, names) = self.prepared(board, by)?;
+        let (board, names) = self.prepare_board(board, by)?;
         let season = match season {
             None => None,
             Some(name) => {
-                let open = board.open_season(name);
+                let open = board.find_open_season(name);
                 Some(open.ok_or(Outcome::Refused(Refusal::SeasonOver))?)
             }
         };
@@ -413,9 +423,9 @@ impl Leaderboard {
         }
         let mut outcomes = Vec::with_capacity(scores.len());
         for some in scores.chunks(READ_AHEAD) {
-            let players = board.search_all(names, some);
+            let players = board.look_up_players(names, some);
             for (score, player) in some.iter().zip(players) {
-                outcomes.push(board.submit_of(names, score, player, season, by));
+                outcomes.push(board.submit_with_lookup(names, score, player, season, by));
             }
         }
         Ok(outcomes)
@@ -427,7 +437,7 @@ impl Leaderboard {
         presence: Presence,
         rules: &RulesChange,
         (boards_max, dropped_max): (usize, u64),
-        by: By,
+        by: ApplyContext,
     ) -> Result<Outcome, Refusal> {
         if let Some(board) = self.boards.get_mut(name) {
             if presence == Presence::Absent {
@@ -436,9 +446,9 @@ impl Leaderboard {
             let players =
                 |board: &BoardState| board.all_rankings().map(Standings::len).sum::<u64>();
             let before = players(board);
-            let changed = board.change(&self.names, rules, dropped_max, by);
+            let changed = board.change_rules(&self.names, rules, dropped_max, by);
             if players(board) < before {
-                self.collector.many_have_left();
+                self.collector.request_collection();
             }
             return changed.map(|()| Outcome::BoardChanged);
         }
@@ -450,7 +460,7 @@ impl Leaderboard {
         }
         let id = BoardId::new(name).expect("it was checked when it was read");
         let mut board = BoardState::new(id.clone(), Rules::default(), by.index);
-        board.change(&self.names, rules, dropped_max, by)?;
+        board.change_rules(&self.names, rules, dropped_max, by)?;
         self.boards.insert(id, board);
         Ok(Outcome::BoardCreated)
     }
@@ -462,14 +472,14 @@ impl Leaderboard {
         match self.boards.remove(name) {
             None => Outcome::UnknownBoard,
             Some(board) => {
-                discard(board);
-                self.collector.many_have_left();
+                drop_in_background(board);
+                self.collector.request_collection();
                 Outcome::BoardDeleted
             }
         }
     }
 
-    fn remove_player(&mut self, board: Option<&str>, player: &str, by: By) -> Outcome {
+    fn remove_player(&mut self, board: Option<&str>, player: &str, by: ApplyContext) -> Outcome {
         if board.is_some_and(|board| !self.boards.contains_key(board)) {
             return Outcome::UnknownBoard;
         }
@@ -477,8 +487,8 @@ impl Leaderboard {
         let concerned = |name: &BoardId| board.is_none_or(|board| board == name.as_str());
         let boards = self.boards.iter_mut().filter(|(name, _)| concerned(name));
         let boards = boards.filter_map(|(_, board)| {
-            board.prepare(&self.recent, by);
-            number.filter(|number| board.remove(*number, player, by))
+            board.prepare_for_entry(&self.recent, by);
+            number.filter(|number| board.remove_player(*number, player, by))
         });
         match boards.count() as u64 {
             0 => Outcome::Refused(Refusal::UnknownPlayer),
@@ -486,10 +496,10 @@ impl Leaderboard {
         }
     }
 
-    fn rename_player(&mut self, player: &str, to: &str, by: By) -> Outcome {
+    fn rename_player(&mut self, player: &str, to: &str, by: ApplyContext) -> Outcome {
         let unknown = Outcome::Refused(Refusal::UnknownPlayer);
         let Some(from) = self.names.number_of(player) else { return unknown };
-        let has = |board: &BoardState, player| board.has(player);
+        let has = |board: &BoardState, player| board.has_player(player);
         let boards = self.boards.values().filter(|board| has(board, from)).count() as u64;
         if boards == 0 {
             return unknown;
@@ -501,10 +511,10 @@ impl Leaderboard {
         if taken.is_some_and(|taken| self.boards.values().any(|board| has(board, taken))) {
             return Outcome::Refused(Refusal::PlayerExists);
         }
-        let new = self.names.number_for(to);
+        let new = self.names.intern(to);
         for board in self.boards.values_mut() {
-            board.prepare(&self.recent, by);
-            board.rename((from, player), (new, to), by);
+            board.prepare_for_entry(&self.recent, by);
+            board.rename_player((from, player), (new, to), by);
         }
         Outcome::PlayerRenamed { boards }
     }
@@ -516,11 +526,11 @@ const READ_AHEAD: usize = 64;
 
 impl StateMachine for Leaderboard {
     fn knows(command: &[u8]) -> bool {
-        command::is_known(command)
+        command::is_supported(command)
     }
 
     fn is_quick(command: &[u8]) -> bool {
-        command::is_vote(command) || change::submits_few(command)
+        command::is_vote(command) || change::is_small_submission(command)
     }
 
     fn apply(&mut self, entry: &AppliedEntry) -> Bytes {

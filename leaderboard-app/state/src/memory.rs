@@ -33,35 +33,37 @@ impl Leaderboard {
     #[doc(hidden)]
     #[must_use]
     pub fn footprint(&self) -> Footprint {
-        let (names, boards) = self.parts();
-        let rankings = boards.values().flat_map(BoardState::all_rankings).map(Standings::bytes);
+        let (names, boards) = self.names_and_boards();
+        let rankings =
+            boards.values().flat_map(BoardState::all_rankings).map(Standings::memory_bytes);
         let boards =
-            names.bytes() + size_of::<BoardState>() * boards.len() + rankings.sum::<usize>();
-        let large_keys = self.keys().batches().large_bytes() as u64;
-        Footprint { boards: boards as u64, keys: self.keys().bytes() as u64, large_keys }
+            names.memory_bytes() + size_of::<BoardState>() * boards.len() + rankings.sum::<usize>();
+        let large_keys = self.keys().batches().large_batch_bytes() as u64;
+        Footprint { boards: boards as u64, keys: self.keys().memory_bytes() as u64, large_keys }
     }
 
     /// The growth of the boards, as they are now, by this change.
     #[doc(hidden)]
     #[must_use]
     pub fn growth_by(&self, change: &Change<'_>) -> Growth {
-        let (names, boards) = self.parts();
+        let (names, boards) = self.names_and_boards();
         let Some(name) = change.board() else { return Growth::None };
         let Some(board) = boards.get(name) else {
             let creates = matches!(change, Change::SetBoard { presence, .. } if *presence != Presence::Present);
             return if creates { Growth::New } else { Growth::None };
         };
         let growth = |ranking, score: &Submission<'_>| {
-            growth_of(board, ranking, names.number_of(score.player), score.metadata)
+            ranking_growth(board, ranking, names.number_of(score.player), score.metadata)
         };
         let most = match change {
             Change::Submit { scores, .. } => board
-                .rankings()
+                .open_rankings()
                 .flat_map(|it| scores.iter().map(move |score| growth(it, score)))
                 .max(),
             Change::SetScore { season: None, score, .. } => Some(growth(&board.all_time, score)),
             Change::SetScore { season: Some(name), score, .. } => {
-                let season = board.open.iter().chain(&board.ended).find(|it| it.is_meant_by(name));
+                let season =
+                    board.open.iter().chain(&board.ended).find(|it| it.matches_name_or_alias(name));
                 season.map(|season| growth(&season.standings, score))
             }
             _ => None,
@@ -71,7 +73,7 @@ impl Leaderboard {
 }
 
 /// The growth of one ranking of a board by a score.
-fn growth_of(
+fn ranking_growth(
     board: &BoardState,
     ranking: &Standings,
     player: Option<u32>,
@@ -80,7 +82,7 @@ fn growth_of(
     let is_ranked = player.is_some_and(|player| ranking.place(player).is_some());
     let has_room = board.rules.capacity.is_none_or(|capacity| ranking.len() < capacity.get());
     if !is_ranked && has_room {
-        let is_known = player.is_some_and(|player| board.has(player));
+        let is_known = player.is_some_and(|player| board.has_player(player));
         return if is_known { Growth::Update } else { Growth::New };
     }
     let before = player.and_then(|player| ranking.metadata_of(player));

@@ -140,7 +140,7 @@ impl Refusal {
         Self::PlayerExists,
     ];
 
-    pub(crate) fn of(number: u8) -> Result<Self, DecodeError> {
+    pub(crate) fn from_code(number: u8) -> Result<Self, DecodeError> {
         let refusal = usize::from(number).checked_sub(1).and_then(|at| Self::ALL.get(at));
         refusal.copied().ok_or(DecodeError::Damaged("a refusal has no such reason"))
     }
@@ -161,7 +161,7 @@ pub struct Receipt {
 
 impl Outcome {
     /// Whether the outcome applies to a whole command, even if it has several scores.
-    pub(crate) const fn is_of_all(&self) -> bool {
+    pub(crate) const fn applies_to_whole_command(&self) -> bool {
         matches!(
             self,
             Self::UnknownBoard
@@ -201,7 +201,7 @@ impl Outcome {
     }
 
     /// Appends the kind and its fields. Outcomes are hashed in this form, too.
-    pub(crate) fn put(&self, bytes: &mut impl BufMut) {
+    pub(crate) fn encode_into(&self, bytes: &mut impl BufMut) {
         bytes.put_u8(self.kind());
         match self {
             Self::Added(Receipt { previous, score, rank, of })
@@ -229,7 +229,7 @@ impl Outcome {
         }
     }
 
-    /// Reads what [`Outcome::put`] wrote.
+    /// Reads what [`Outcome::encode_at`] wrote.
     pub(crate) fn read(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
         Ok(match reader.u8()? {
             KIND_ADDED => Self::Added(Receipt::read(reader)?),
@@ -241,7 +241,7 @@ impl Outcome {
             KIND_UNKNOWN_BOARD => Self::UnknownBoard,
             KIND_KEY_REUSED => Self::KeyReused,
             KIND_UNREADABLE => Self::Unreadable,
-            KIND_REFUSED => Self::Refused(Refusal::of(reader.u8()?)?),
+            KIND_REFUSED => Self::Refused(Refusal::from_code(reader.u8()?)?),
             KIND_BOARD_CREATED => Self::BoardCreated,
             KIND_BOARD_CHANGED => Self::BoardChanged,
             KIND_BOARD_DELETED => Self::BoardDeleted,
@@ -275,9 +275,9 @@ impl Reply {
         let Self { position, replayed, outcome } = self;
         let put = |bytes: &mut &mut [u8]| {
             put_head(bytes, *position, *replayed);
-            outcome.put(bytes);
+            outcome.encode_into(bytes);
         };
-        codec::small(put, Bytes::copy_from_slice)
+        codec::with_stack_buffer(put, Bytes::copy_from_slice)
     }
 
     /// Decodes the bytes of [`Reply::encode`], from this node or another.
@@ -288,7 +288,7 @@ impl Reply {
         let mut reader = Reader(bytes);
         let (position, replayed) = read_head(&mut reader)?;
         let outcome = Outcome::read(&mut reader)?;
-        reader.end()?;
+        reader.expect_end()?;
         Ok(Self { position, replayed, outcome })
     }
 }
@@ -357,10 +357,10 @@ impl Replies {
                 bytes.put_u8(KIND_SEVERAL);
                 codec::put_varint(&mut bytes, outcomes.len() as u64);
                 for outcome in outcomes {
-                    outcome.put(&mut bytes);
+                    outcome.encode_into(&mut bytes);
                 }
             }
-            Err(outcome) => outcome.put(&mut bytes),
+            Err(outcome) => outcome.encode_into(&mut bytes),
         }
         bytes.into()
     }
@@ -380,7 +380,7 @@ impl Replies {
         } else {
             Err(Outcome::read(&mut reader)?)
         };
-        reader.end()?;
+        reader.expect_end()?;
         Ok(Self { position, replayed, outcomes })
     }
 }
@@ -415,7 +415,7 @@ pub(crate) mod tests {
 
     use super::*;
 
-    pub(crate) fn outcome() -> impl Strategy<Value = Outcome> {
+    pub(crate) fn arb_outcome() -> impl Strategy<Value = Outcome> {
         let score = || (Score::MIN.get()..=Score::MAX.get()).prop_map(|s| Score::new(s).unwrap());
         let receipt = || {
             let fields = (prop::option::of(score()), score(), any::<u64>(), any::<u64>());
@@ -439,8 +439,8 @@ pub(crate) mod tests {
 
     proptest! {
         #[test]
-        fn reads_what_it_wrote(
-            outcome in outcome(),
+        fn reply_encoding_round_trips(
+            outcome in arb_outcome(),
             replayed: bool,
             term: u64,
             index: u64,
@@ -455,7 +455,7 @@ pub(crate) mod tests {
         }
 
         #[test]
-        fn reads_several(outcomes in prop::collection::vec(outcome(), 0..5), one in outcome()) {
+        fn batch_reply_encoding_round_trips(outcomes in prop::collection::vec(arb_outcome(), 0..5), one in arb_outcome()) {
             let position = LogPosition::new(Term(3), LogIndex(4));
             for outcomes in [Ok(outcomes), Err(one)] {
                 let replies = Replies { position, replayed: true, outcomes };
@@ -464,7 +464,7 @@ pub(crate) mod tests {
         }
 
         #[test]
-        fn hostile_bytes_are_refused_or_read_back_the_same(
+        fn arbitrary_reply_bytes_are_rejected_or_round_trip(
             head in prop::collection::vec(0_u8..2, 18),
             rest in prop::collection::vec(0_u8..14, 0..70),
         ) {

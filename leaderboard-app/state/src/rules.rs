@@ -226,12 +226,12 @@ impl Rules {
 
     /// Whether scores have the same meaning and the same ranks under both rules.
     #[must_use]
-    pub(crate) fn rank_like(&self, other: &Self) -> bool {
+    pub(crate) fn has_same_ranking(&self, other: &Self) -> bool {
         (self.operator, self.order, self.ranking) == (other.operator, other.order, other.ranking)
     }
 
     /// The player's score after a submission; `None` if it is beyond the range of [`Score`].
-    pub(crate) fn next(&self, previous: Option<Score>, submitted: Score) -> Option<Score> {
+    pub(crate) fn next_score(&self, previous: Option<Score>, submitted: Score) -> Option<Score> {
         let Some(previous) = previous else { return Some(submitted) };
         let higher = previous.max(submitted);
         let lower = previous.min(submitted);
@@ -281,21 +281,24 @@ impl RulesChange {
     /// The difference between these rules and the default ones. Snapshots store only this, and
     /// digests cover only this, so that versions without a new field treat it as its default:
     /// defaults never change.
-    pub(crate) fn of_default(rules: &Rules) -> Self {
-        fn other<T: PartialEq + Clone>(value: &T, default: &T) -> Option<T> {
+    pub(crate) fn diff_from_default(rules: &Rules) -> Self {
+        fn if_not_default<T: PartialEq + Clone>(value: &T, default: &T) -> Option<T> {
             (value != default).then(|| value.clone())
         }
         let default = Rules::default();
         Self {
-            operator: other(&rules.operator, &default.operator),
-            order: other(&rules.order, &default.order),
-            ranking: other(&rules.ranking, &default.ranking),
-            capacity: other(&rules.capacity, &default.capacity),
-            bounds: other(&rules.bounds, &default.bounds),
-            metadata_bytes_max: other(&rules.metadata_bytes_max, &default.metadata_bytes_max),
-            windows: other(&rules.windows, &default.windows),
-            season: other(&rules.season, &default.season),
-            seasons_kept: other(&rules.seasons_kept, &default.seasons_kept),
+            operator: if_not_default(&rules.operator, &default.operator),
+            order: if_not_default(&rules.order, &default.order),
+            ranking: if_not_default(&rules.ranking, &default.ranking),
+            capacity: if_not_default(&rules.capacity, &default.capacity),
+            bounds: if_not_default(&rules.bounds, &default.bounds),
+            metadata_bytes_max: if_not_default(
+                &rules.metadata_bytes_max,
+                &default.metadata_bytes_max,
+            ),
+            windows: if_not_default(&rules.windows, &default.windows),
+            season: if_not_default(&rules.season, &default.season),
+            seasons_kept: if_not_default(&rules.seasons_kept, &default.seasons_kept),
         }
     }
 }
@@ -349,7 +352,7 @@ impl RulesChange {
     /// value. Choices take one byte, in the order of their declaration; counts are varints, with 0
     /// for no capacity; bounds take 8 bytes each; a season is a text, empty for none. A 0 ends
     /// them.
-    pub(crate) fn put(&self, bytes: &mut impl BufMut) {
+    pub(crate) fn encode_into(&self, bytes: &mut impl BufMut) {
         let choice = |at: usize| u8::try_from(at).expect("there are fewer than 256 choices");
         if let Some(operator) = self.operator {
             bytes.put_slice(&[tag::OPERATOR, choice(operator as usize)]);
@@ -387,7 +390,7 @@ impl RulesChange {
         bytes.put_u8(tag::END);
     }
 
-    /// Reads what [`RulesChange::put`] wrote.
+    /// Reads what [`RulesChange::encode_into`] wrote.
     pub(crate) fn read(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
         const UNKNOWN: DecodeError = DecodeError::Damaged("a rule of a board is not known");
         let mut change = Self::default();
@@ -402,14 +405,14 @@ impl RulesChange {
             }
             last = field;
             match field {
-                tag::OPERATOR => change.operator = Some(chosen(reader, &OPERATORS)?),
-                tag::ORDER => change.order = Some(chosen(reader, &ORDERS)?),
-                tag::RANKING => change.ranking = Some(chosen(reader, &RANKINGS)?),
+                tag::OPERATOR => change.operator = Some(read_choice(reader, &OPERATORS)?),
+                tag::ORDER => change.order = Some(read_choice(reader, &ORDERS)?),
+                tag::RANKING => change.ranking = Some(read_choice(reader, &RANKINGS)?),
                 tag::CAPACITY => change.capacity = Some(NonZeroU64::new(reader.varint()?)),
                 tag::BOUNDS => {
                     change.bounds = Some(Bounds { min: reader.score()?, max: reader.score()? });
                 }
-                tag::METADATA_BYTES_MAX => change.metadata_bytes_max = Some(small(reader)?),
+                tag::METADATA_BYTES_MAX => change.metadata_bytes_max = Some(read_u16(reader)?),
                 tag::WINDOWS => {
                     let windows = Windows(reader.u8()?);
                     let known = windows.iter().collect::<Windows>();
@@ -417,19 +420,19 @@ impl RulesChange {
                     change.windows.ok_or(UNKNOWN)?;
                 }
                 tag::SEASON => change.season = Some(read_season(reader)?),
-                tag::SEASONS_KEPT => change.seasons_kept = Some(small(reader)?),
+                tag::SEASONS_KEPT => change.seasons_kept = Some(read_u16(reader)?),
                 _ => return Err(UNKNOWN),
             }
         }
     }
 }
 
-fn chosen<T: Copy>(reader: &mut Reader<'_>, choices: &[T]) -> Result<T, DecodeError> {
+fn read_choice<T: Copy>(reader: &mut Reader<'_>, choices: &[T]) -> Result<T, DecodeError> {
     let choice = choices.get(usize::from(reader.u8()?)).copied();
     choice.ok_or(DecodeError::Damaged("a rule of a board has no such value"))
 }
 
-fn small(reader: &mut Reader<'_>) -> Result<u16, DecodeError> {
+fn read_u16(reader: &mut Reader<'_>) -> Result<u16, DecodeError> {
     u16::try_from(reader.varint()?).map_err(|_| DecodeError::Damaged("a limit is too high"))
 }
 
@@ -448,11 +451,11 @@ pub(crate) mod tests {
 
     use super::*;
 
-    fn score() -> impl Strategy<Value = Score> {
+    fn arb_score() -> impl Strategy<Value = Score> {
         (Score::MIN.get()..=Score::MAX.get()).prop_map(|score| Score::new(score).unwrap())
     }
 
-    pub(crate) fn change() -> impl Strategy<Value = RulesChange> {
+    pub(crate) fn arb_rules_change() -> impl Strategy<Value = RulesChange> {
         let season = prop::option::of("[a-c]").prop_map(|name| name.map(|name| season(&name)));
         let windows = (0_u8..8).prop_map(Windows);
         (
@@ -460,7 +463,7 @@ pub(crate) mod tests {
             prop::option::of(prop::sample::select(&ORDERS)),
             prop::option::of(prop::sample::select(&RANKINGS)),
             prop::option::of((0_u64..5).prop_map(NonZeroU64::new)),
-            prop::option::weighted(0.2, (score(), score())),
+            prop::option::weighted(0.2, (arb_score(), arb_score())),
             prop::option::of(0..=METADATA_BYTES_MAX + 1),
             prop::option::of(windows),
             prop::option::of(season),
@@ -491,33 +494,33 @@ pub(crate) mod tests {
 
     proptest! {
         #[test]
-        fn reads_what_it_wrote(change in change(), rules in change()) {
+        fn rules_change_encoding_round_trips(change in arb_rules_change(), rules in arb_rules_change()) {
             let mut bytes = Vec::new();
-            change.put(&mut bytes);
+            change.encode_into(&mut bytes);
             let mut reader = Reader(&bytes);
             prop_assert_eq!(RulesChange::read(&mut reader), Ok(change));
-            prop_assert_eq!(reader.end(), Ok(()));
+            prop_assert_eq!(reader.expect_end(), Ok(()));
             let rules = rules.applied_to(&Rules::default());
-            let few = RulesChange::of_default(&rules);
+            let few = RulesChange::diff_from_default(&rules);
             prop_assert_eq!(few.applied_to(&Rules::default()), rules.clone());
             prop_assert_eq!(RulesChange::from(&rules).applied_to(&Rules::of_votes()), rules);
         }
 
         #[test]
-        fn hostile_bytes_are_refused_or_read_back_the_same(
+        fn arbitrary_rules_bytes_are_rejected_or_round_trip(
             bytes in prop::collection::vec(0_u8..12, 0..30),
         ) {
             let mut reader = Reader(&bytes);
             if let Ok(change) = RulesChange::read(&mut reader) {
                 let mut again = Vec::new();
-                change.put(&mut again);
+                change.encode_into(&mut again);
                 prop_assert_eq!(&again[..], &bytes[..bytes.len() - reader.0.len()]);
             }
         }
     }
 
     #[test]
-    fn an_operator_makes_of_two_scores_one() {
+    fn score_operator_combines_previous_and_new_score() {
         let score = |number| Score::new(number).unwrap();
         for (operator, order, expected) in [
             (Operator::Best, Order::Desc, 5),
@@ -529,14 +532,18 @@ pub(crate) mod tests {
             (Operator::First, Order::Asc, 5),
         ] {
             let rules = Rules { operator, order, ..Rules::default() };
-            assert_eq!(rules.next(Some(score(5)), score(3)), Some(score(expected)), "{operator:?}");
-            assert_eq!(rules.next(None, score(3)), Some(score(3)));
+            assert_eq!(
+                rules.next_score(Some(score(5)), score(3)),
+                Some(score(expected)),
+                "{operator:?}"
+            );
+            assert_eq!(rules.next_score(None, score(3)), Some(score(3)));
         }
-        assert_eq!(Rules::of_votes().next(Some(Score::MAX), score(1)), None);
+        assert_eq!(Rules::of_votes().next_score(Some(Score::MAX), score(1)), None);
     }
 
     #[test]
-    fn seasons_of_the_calendar_cannot_be_named() {
+    fn reserved_season_names_are_rejected() {
         for name in ["all", "day", "2026-12", "7", "current"] {
             assert_eq!(SeasonName::new(name), Err(SeasonNameError::Reserved), "{name}");
         }

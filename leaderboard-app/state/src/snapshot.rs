@@ -61,14 +61,14 @@ use bytes::{BufMut as _, Bytes};
 use raft_state_machine::Timestamp;
 use xxhash_rust::xxh3::Xxh3;
 
-use crate::board::{BoardState, SeasonKind, Until};
+use crate::board::{BoardState, SeasonEnd, SeasonKind};
 use crate::board_time::BoardTime;
 use crate::calendar::Window;
 use crate::encoding::codec::{self, DecodeError};
 use crate::encoding::digest::Digest;
 use crate::idempotency::{BatchRecords, Limits, Records};
 use crate::leaderboard::Leaderboard;
-use crate::ranking::names::Texts;
+use crate::ranking::names::NameStore;
 use crate::ranking::standings::Standings;
 use crate::rules::RulesChange;
 
@@ -98,7 +98,7 @@ const PUT_BYTES_MAX: usize = 48 << 10;
 pub struct Captured {
     time: BoardTime,
     boards: Vec<BoardState>,
-    names: Texts,
+    names: NameStore,
     limits: Limits,
     keys: Records,
     batches: BatchRecords,
@@ -110,7 +110,7 @@ impl Leaderboard {
     /// not on the number of players.
     #[doc(hidden)]
     pub fn capture(&self) -> Captured {
-        let (names, boards) = self.parts();
+        let (names, boards) = self.names_and_boards();
         Captured {
             time: self.time(),
             boards: boards.values().cloned().collect(),
@@ -139,14 +139,14 @@ impl Leaderboard {
     /// For bytes of a newer version, and for bytes that no version wrote, such as damaged ones.
     /// Never panics, and takes memory only in proportion to the bytes that are there.
     pub fn from_snapshot(bytes: &[u8]) -> Result<Self, DecodeError> {
-        Decoder::new(&mut &*bytes, true).whole()
+        Decoder::new(&mut &*bytes, true).decode_all()
     }
 
     /// Like [`Leaderboard::from_snapshot`], but never has all bytes in memory.
     pub(crate) fn read_snapshot(from: &mut dyn io::Read) -> io::Result<Self> {
         let mut decoder = Decoder::new(from, true);
-        let state = decoder.whole();
-        decoder.source.outcome(state)
+        let state = decoder.decode_all();
+        decoder.source.to_io_result(state)
     }
 }
 
@@ -155,7 +155,7 @@ impl Captured {
     pub(crate) fn write(&self, to: &mut dyn io::Write) -> io::Result<()> {
         let mut out =
             HashingWriter { to, hash: Xxh3::new(), gathered: Vec::with_capacity(BUFFER_BYTES) };
-        let head = out.room()?;
+        let head = out.buffer()?;
         let has_batches = self.batches.len() > 0;
         match self.time.behind_ms {
             0 if !has_batches => head.push(VERSION),
@@ -169,30 +169,30 @@ impl Captured {
         for board in &self.boards {
             self.write_board(board, &mut out)?;
         }
-        put_count(out.room()?, self.keys.len());
+        put_count(out.buffer()?, self.keys.len());
         for record in self.keys.iter() {
-            record.put(out.room()?);
+            record.encode_into(out.buffer()?);
         }
         if has_batches {
-            put_count(out.room()?, self.batches.len());
+            put_count(out.buffer()?, self.batches.len());
             for batch in self.batches.iter() {
-                batch.put(out.room()?);
+                batch.encode_into(out.buffer()?);
             }
         }
-        out.room()?.extend_from_slice(&self.digest.get().to_le_bytes());
-        out.seal()
+        out.buffer()?.extend_from_slice(&self.digest.get().to_le_bytes());
+        out.finish()
     }
 
     fn write_board(&self, board: &BoardState, out: &mut HashingWriter<'_>) -> io::Result<()> {
-        let head = out.room()?;
+        let head = out.buffer()?;
         codec::put_short_text(head, board.id.as_str());
         head.put_u64_le(board.created.0);
-        RulesChange::of_default(&board.rules).put(head);
+        RulesChange::diff_from_default(&board.rules).encode_into(head);
         self.write_ranking(&board.all_time, out)?;
-        put_count(out.room()?, board.open.len());
-        put_count(out.room()?, board.ended.len());
+        put_count(out.buffer()?, board.open.len());
+        put_count(out.buffer()?, board.ended.len());
         for season in board.open.iter().chain(&board.ended) {
-            let head = out.room()?;
+            let head = out.buffer()?;
             codec::put_short_text(head, &season.name);
             head.put_u8(match season.kind {
                 SeasonKind::Calendar(Window::Day) => 0,
@@ -202,9 +202,9 @@ impl Captured {
             });
             head.put_u64_le(season.from.0);
             let (kind, until) = match season.until {
-                Until::Open => (0, Timestamp::default()),
-                Until::Planned(end) => (1, end),
-                Until::Ended(end) => (2, end),
+                SeasonEnd::Open => (0, Timestamp::default()),
+                SeasonEnd::Planned(end) => (1, end),
+                SeasonEnd::Ended(end) => (2, end),
             };
             head.put_u8(kind);
             head.put_u64_le(until.0);
@@ -214,15 +214,15 @@ impl Captured {
     }
 
     fn write_ranking(&self, standings: &Standings, out: &mut HashingWriter<'_>) -> io::Result<()> {
-        let head = out.room()?;
-        head.put_u64_le(standings.changes());
+        let head = out.buffer()?;
+        head.put_u64_le(standings.change_count());
         head.put_u64_le(standings.len());
         for row in standings.rows_after(&self.names, 0) {
-            let line = out.room()?;
+            let line = out.buffer()?;
             codec::put_short_text(line, row.player);
             line.put_i64_le(row.place.score.get());
             line.put_u64_le(row.place.seq);
-            codec::put_long(line, row.metadata.unwrap_or_default().as_bytes());
+            codec::put_long_bytes(line, row.metadata.unwrap_or_default().as_bytes());
         }
         Ok(())
     }
@@ -238,15 +238,15 @@ struct HashingWriter<'a> {
 
 impl HashingWriter<'_> {
     /// The buffer for the next few bytes.
-    fn room(&mut self) -> io::Result<&mut Vec<u8>> {
+    fn buffer(&mut self) -> io::Result<&mut Vec<u8>> {
         // No single call puts more bytes than this.
         if self.gathered.len() + PUT_BYTES_MAX > BUFFER_BYTES {
-            self.hand_on()?;
+            self.flush_buffer()?;
         }
         Ok(&mut self.gathered)
     }
 
-    fn hand_on(&mut self) -> io::Result<()> {
+    fn flush_buffer(&mut self) -> io::Result<()> {
         self.hash.update(&self.gathered);
         self.to.write_all(&self.gathered)?;
         self.gathered.clear();
@@ -254,8 +254,8 @@ impl HashingWriter<'_> {
     }
 
     /// Writes the rest, and the hash of all bytes.
-    fn seal(mut self) -> io::Result<()> {
-        self.hand_on()?;
+    fn finish(mut self) -> io::Result<()> {
+        self.flush_buffer()?;
         self.to.write_all(&self.hash.digest128().to_le_bytes())
     }
 }

@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn scores_end_at_the_bounds() {
+    fn score_out_of_range_is_rejected() {
         let one = Score::new(1).unwrap();
         assert_eq!(Score::MAX.get(), 9_007_199_254_740_991);
         assert_eq!(Score::new(9_007_199_254_740_992), None);

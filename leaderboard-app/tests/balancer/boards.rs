@@ -3,17 +3,19 @@
 use leaderboard_app::balancer::BalancerConfig;
 use serde_json::{Value, json};
 
-use crate::fake::{Act, Node};
-use crate::front::{Front, Reply, config};
+use crate::fake::{Action, Node};
+use crate::harness::{Reply, TestBalancer, test_config};
 use crate::lagging::Cluster;
 
 const JSON: &[(&str, &str)] = &[("content-type", "application/json")];
 
 #[test]
-fn writes_have_a_key_and_questions_go_round() {
+fn writes_get_idempotency_key_and_reads_rotate() {
     Cluster::simulate(async |cluster| {
         let nodes = cluster.nodes.clone();
-        let front = Front::with(BalancerConfig::new("127.0.0.1:0".parse().unwrap(), nodes)).await;
+        let front =
+            TestBalancer::with_config(BalancerConfig::new("127.0.0.1:0".parse().unwrap(), nodes))
+                .await;
         let send = async |method, target, body: Value| {
             let reply = front.request(method, target, JSON, &body.to_string()).await;
             assert!(matches!(reply.status, 200 | 201), "{reply:?}");
@@ -46,18 +48,20 @@ fn writes_have_a_key_and_questions_go_round() {
 
 /// The first node keeps its copy of the request, as a paused one does, and passes it on much later.
 #[test]
-fn late_copy_of_a_refused_deletion_deletes_nothing() {
+fn delayed_duplicate_of_rejected_delete_has_no_effect() {
     Cluster::simulate(async |cluster| {
-        let paused = Node::start(|_| Act::Break).await;
-        let mut config = config(&[&paused]);
+        let paused = Node::start(|_| Action::Disconnect).await;
+        let mut config = test_config(&[&paused]);
         config.nodes.push(cluster.nodes[0].clone());
-        let front = Front::with(config).await;
+        let front = TestBalancer::with_config(config).await;
         let refused = front.request("DELETE", "/v1/boards/cup", &[], "").await;
         assert_eq!((refused.status, &refused.json()["outcome"]), (404, &json!("not_applied")));
         assert_eq!(front.request("PUT", "/v1/boards/cup", JSON, "{}").await.status, 201);
 
-        let copy = &paused.seen()[0];
-        front.request("DELETE", &copy.target, &[("idempotency-key", copy.key())], "").await;
+        let copy = &paused.requests()[0];
+        front
+            .request("DELETE", &copy.target, &[("idempotency-key", copy.idempotency_key())], "")
+            .await;
         assert_eq!(front.get("/v1/boards/cup").await.status, 200);
     });
 }

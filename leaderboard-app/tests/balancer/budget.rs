@@ -4,19 +4,19 @@ use std::sync::Arc;
 
 use tokio::task::JoinSet;
 
-use crate::fake::{Act, Node, Probes};
-use crate::front::Front;
-use crate::trunks::{Way, both_ways};
+use crate::fake::{Action, Node, ProbeReply};
+use crate::harness::TestBalancer;
+use crate::mux::{Transport, both_ways};
 
 both_ways![simulate:
-    when_the_budget_is_spent_requests_are_tried_once,
-    when_the_budget_is_spent_a_dead_node_still_costs_no_answer,
+    exhausted_budget_allows_one_attempt,
+    exhausted_budget_still_skips_dead_node,
 ];
 
 /// Makes so many requests fail that no retry is left for the next ten seconds.
-async fn spend(way: Way, nodes: &[&Node]) -> Arc<Front> {
-    let front = Arc::new(way.before(nodes).await);
-    nodes.iter().for_each(|node| node.behave(|_| Act::Break));
+async fn exhaust_budget(way: Transport, nodes: &[&Node]) -> Arc<TestBalancer> {
+    let front = Arc::new(way.start_balancer(nodes).await);
+    nodes.iter().for_each(|node| node.set_behaviour(|_| Action::Disconnect));
     let mut clients = JoinSet::new();
     // A hundred retries are free, and each of these requests uses three.
     for _ in 0..50 {
@@ -30,10 +30,10 @@ async fn spend(way: Way, nodes: &[&Node]) -> Arc<Front> {
     front
 }
 
-async fn when_the_budget_is_spent_requests_are_tried_once(way: Way) {
+async fn exhausted_budget_allows_one_attempt(way: Transport) {
     let nodes = [Node::named("a").await, Node::named("b").await];
-    let front = spend(way, &nodes.each_ref()).await;
-    let tries = || nodes.iter().map(|node| node.seen().len()).sum::<usize>();
+    let front = exhaust_budget(way, &nodes.each_ref()).await;
+    let tries = || nodes.iter().map(|node| node.requests().len()).sum::<usize>();
     let before = tries();
     let reply = front.post("/add_vote", "{}").await;
     assert_eq!(tries() - before, 1);
@@ -41,18 +41,20 @@ async fn when_the_budget_is_spent_requests_are_tried_once(way: Way) {
     let detail = reply.json()["detail"].as_str().unwrap().to_owned();
     assert!(detail.contains("too many requests have failed"), "{detail}");
 
-    nodes.iter().for_each(|node| node.behave(|_| Act::problem(504, "unknown", "same_key_only")));
+    nodes
+        .iter()
+        .for_each(|node| node.set_behaviour(|_| Action::problem(504, "unknown", "same_key_only")));
     let before = tries();
     let reply = front.post("/add_vote", "{}").await;
     assert_eq!((tries() - before, reply.status), (1, 504));
     assert_eq!(reply.json()["code"], "x", "the node's own words");
 }
 
-async fn when_the_budget_is_spent_a_dead_node_still_costs_no_answer(way: Way) {
+async fn exhausted_budget_still_skips_dead_node(way: Transport) {
     // The order of the requests before decides which node is asked first, and the first one that
     // answers gets the later requests.
     for _ in 0..20 {
-        if asks_a_dead_node(way).await {
+        if dead_node_was_tried(way).await {
             return;
         }
     }
@@ -60,14 +62,14 @@ async fn when_the_budget_is_spent_a_dead_node_still_costs_no_answer(way: Way) {
 }
 
 /// Six requests with one dead node, which cost no answer. Returns whether that node was asked.
-async fn asks_a_dead_node(way: Way) -> bool {
+async fn dead_node_was_tried(way: Transport) -> bool {
     let mut nodes = [Node::named("a").await, Node::named("b").await];
-    let front = spend(way, &nodes.each_ref()).await;
+    let front = exhaust_budget(way, &nodes.each_ref()).await;
     // The balancer considers both nodes down, so it may try either one first. Their probes must
     // fail too: a successful one would bring a node back before the test looks.
-    nodes.iter().for_each(|node| node.answer_probes(Probes::NotReady));
-    front.until_healthy(&[false, false]).await;
-    nodes[0].behave(|_| Act::ok("a"));
+    nodes.iter().for_each(|node| node.set_probe_reply(ProbeReply::NotReady));
+    front.wait_for_health(&[false, false]).await;
+    nodes[0].set_behaviour(|_| Action::ok("a"));
     nodes[1].kill().await;
     let unreachable =
         async || front.get("/lb/status").await.json()["retries"]["unreachable"].as_u64().unwrap();

@@ -22,24 +22,25 @@ use serde_json::json;
 use tokio::sync::{Notify, mpsc};
 use tokio::task::{JoinHandle, JoinSet};
 
-use crate::trunks::{self, Way};
+use crate::mux;
+use crate::mux::Transport;
 
 /// Longer than any operation of a test takes, even on a busy machine.
-const PATIENCE: Duration = Duration::from_secs(20);
+const TEST_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Waits for a condition. Panics with `what` if it does not become true in time.
-pub(crate) async fn until(what: &str, mut condition: impl FnMut() -> bool) {
+pub(crate) async fn wait_until(what: &str, mut condition: impl FnMut() -> bool) {
     let waiting = async {
         while !condition() {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
-    within(what, waiting).await;
+    with_timeout(what, waiting).await;
 }
 
 /// Waits for a future. Panics with `what` if it takes too long.
-pub(crate) async fn within<T>(what: &str, future: impl Future<Output = T>) -> T {
-    match tokio::time::timeout(PATIENCE, future).await {
+pub(crate) async fn with_timeout<T>(what: &str, future: impl Future<Output = T>) -> T {
+    match tokio::time::timeout(TEST_TIMEOUT, future).await {
         Ok(value) => value,
         Err(_) => panic!("waited too long: {what}"),
     }
@@ -48,7 +49,7 @@ pub(crate) async fn within<T>(what: &str, future: impl Future<Output = T>) -> T 
 /// Any port of a loopback address that no other test uses, on Linux; elsewhere of 127.0.0.1.
 /// Balancers and nodes go on calling a node that has stopped. On a shared address another test may
 /// get its port, and take those calls for its own.
-pub(crate) fn own_address() -> SocketAddr {
+pub(crate) fn unique_loopback() -> SocketAddr {
     static COUNT: AtomicU32 = AtomicU32::new(0);
     let number = COUNT.fetch_add(1, Ordering::Relaxed).wrapping_add(std::process::id() << 10);
     let [_, a, b, c] = number.to_be_bytes();
@@ -58,7 +59,7 @@ pub(crate) fn own_address() -> SocketAddr {
 
 /// A request as a fake node saw it.
 #[derive(Clone, Debug)]
-pub(crate) struct Seen {
+pub(crate) struct SeenRequest {
     pub(crate) method: Method,
     pub(crate) target: String,
     pub(crate) headers: HeaderMap,
@@ -67,37 +68,37 @@ pub(crate) struct Seen {
     pub(crate) trunk: Option<u64>,
 }
 
-impl Seen {
+impl SeenRequest {
     pub(crate) fn header(&self, name: &str) -> Option<&str> {
         self.headers.get(name).map(|value| value.to_str().unwrap())
     }
 
-    pub(crate) fn way(&self) -> Way {
-        if self.trunk.is_some() { Way::Trunk } else { Way::Alone }
+    pub(crate) fn transport(&self) -> Transport {
+        if self.trunk.is_some() { Transport::Mux } else { Transport::Pooled }
     }
 
-    pub(crate) fn key(&self) -> &str {
+    pub(crate) fn idempotency_key(&self) -> &str {
         self.header("idempotency-key").expect("every write has a key")
     }
 }
 
 /// What a fake node does with a request.
-pub(crate) enum Act {
+pub(crate) enum Action {
     Reply(Response<Full<Bytes>>),
     /// Replies with the pieces from the channel, until it is closed. On a trunk this is refused. If
     /// the path ends with `stream`, the reply is an event stream.
-    Stream(Pieces),
+    Stream(ChunkReceiver),
     /// Closes the connection without an answer, so all other requests on it fail too.
-    Break,
+    Disconnect,
     /// Reports that there is no answer. Other requests on the same trunk are not affected.
-    Lose,
+    NoResponse,
     /// Never answers.
     Hang,
     /// Answers with this text after the notification.
     Wait(Arc<Notify>, &'static str),
 }
 
-impl Act {
+impl Action {
     pub(crate) fn ok(text: &str) -> Self {
         Self::Reply(Response::new(Full::from(text.to_owned())))
     }
@@ -122,52 +123,55 @@ impl Act {
     }
 }
 
-type Pieces = Arc<Mutex<mpsc::Receiver<Bytes>>>;
+type ChunkReceiver = Arc<Mutex<mpsc::Receiver<Bytes>>>;
 
 /// A behaviour that answers with a stream, and the sender that feeds the stream.
-pub(crate) fn stream() -> (mpsc::Sender<Bytes>, impl Fn(&Seen) -> Act + Send + Sync + 'static) {
+pub(crate) fn streaming_behaviour()
+-> (mpsc::Sender<Bytes>, impl Fn(&SeenRequest) -> Action + Send + Sync + 'static) {
     let (feed, pieces) = mpsc::channel(1);
     let pieces = Arc::new(Mutex::new(pieces));
-    (feed, move |_: &Seen| Act::Stream(Arc::clone(&pieces)))
+    (feed, move |_: &SeenRequest| Action::Stream(Arc::clone(&pieces)))
 }
 
-type Behaviour = dyn Fn(&Seen) -> Act + Send + Sync;
+type Behaviour = dyn Fn(&SeenRequest) -> Action + Send + Sync;
 
 /// A fake node. It answers probes, records every other request, and handles it as the test says.
 pub(crate) struct Node {
     pub(crate) address: SocketAddr,
-    desk: Arc<Desk>,
+    desk: Arc<SharedState>,
     serving: Option<JoinHandle<()>>,
 }
 
 /// What all connections of a fake node share.
-struct Desk {
-    seen: Mutex<Vec<Seen>>,
+struct SharedState {
+    seen: Mutex<Vec<SeenRequest>>,
     behaviour: Mutex<Arc<Behaviour>>,
-    probes: Mutex<Probes>,
+    probes: Mutex<ProbeReply>,
     knows_trunks: AtomicBool,
     trunks: AtomicU64,
 }
 
 /// How a fake node answers probes.
 #[derive(Clone, Copy)]
-pub(crate) enum Probes {
+pub(crate) enum ProbeReply {
     /// Ready, as node 1 of the cluster with this id.
     MemberOf(&'static str),
     /// Ready, as the node with the first number, whose leader has the second; 0 for none.
-    Names(u64, u64),
+    IdAndLeader(u64, u64),
     Ready,
     NotReady,
     Silent,
 }
 
 impl Node {
-    pub(crate) async fn start(behaviour: impl Fn(&Seen) -> Act + Send + Sync + 'static) -> Self {
-        let listener = Listener::bind(own_address()).await.unwrap();
-        let desk = Arc::new(Desk {
+    pub(crate) async fn start(
+        behaviour: impl Fn(&SeenRequest) -> Action + Send + Sync + 'static,
+    ) -> Self {
+        let listener = Listener::bind(unique_loopback()).await.unwrap();
+        let desk = Arc::new(SharedState {
             seen: Mutex::default(),
             behaviour: Mutex::new(Arc::new(behaviour)),
-            probes: Mutex::new(Probes::Ready),
+            probes: Mutex::new(ProbeReply::Ready),
             knows_trunks: AtomicBool::new(false),
             trunks: AtomicU64::new(0),
         });
@@ -178,7 +182,7 @@ impl Node {
 
     /// A node that answers every request with its name.
     pub(crate) async fn named(name: &'static str) -> Self {
-        Self::start(move |_| Act::ok(name)).await
+        Self::start(move |_| Action::ok(name)).await
     }
 
     /// A node that does not listen at its address.
@@ -200,20 +204,23 @@ impl Node {
         self.serve(Listener::bind(self.address).await.unwrap());
     }
 
-    pub(crate) fn behave(&self, behaviour: impl Fn(&Seen) -> Act + Send + Sync + 'static) {
+    pub(crate) fn set_behaviour(
+        &self,
+        behaviour: impl Fn(&SeenRequest) -> Action + Send + Sync + 'static,
+    ) {
         *self.desk.behaviour.lock().unwrap() = Arc::new(behaviour);
     }
 
-    pub(crate) fn answer_probes(&self, probes: Probes) {
+    pub(crate) fn set_probe_reply(&self, probes: ProbeReply) {
         *self.desk.probes.lock().unwrap() = probes;
     }
 
-    pub(crate) fn seen(&self) -> Vec<Seen> {
+    pub(crate) fn requests(&self) -> Vec<SeenRequest> {
         self.desk.seen.lock().unwrap().clone()
     }
 
     /// A node that does not know trunks behaves like an older version.
-    pub(crate) fn know_trunks(&self, known: bool) {
+    pub(crate) fn set_mux_support(&self, known: bool) {
         self.desk.knows_trunks.store(known, Ordering::Relaxed);
     }
 
@@ -223,13 +230,13 @@ impl Node {
             // Dropping this task drops the set, which closes all connections.
             let mut connections = JoinSet::new();
             while let Ok((stream, _)) = listener.accept().await {
-                connections.spawn(connection(Arc::clone(&desk), stream));
+                connections.spawn(serve_connection(Arc::clone(&desk), stream));
             }
         }));
     }
 }
 
-async fn connection(desk: Arc<Desk>, stream: Stream) {
+async fn serve_connection(desk: Arc<SharedState>, stream: Stream) {
     let upgrade = Mutex::new(None);
     let service = service_fn(|request| handle(request, &desk, &upgrade));
     let serving = http1::Builder::new().serve_connection(TokioIo::new(stream), service);
@@ -240,109 +247,113 @@ async fn connection(desk: Arc<Desk>, stream: Stream) {
     let answer = |request| {
         let desk = Arc::clone(&desk);
         async move {
-            Ok(match desk.answer(request, Some(trunk)).await? {
-                Answer::Whole(response) => Some(response),
-                Answer::Piecewise(_) => Some(empty(StatusCode::MISDIRECTED_REQUEST)),
-                Answer::None => None,
+            Ok(match desk.respond(request, Some(trunk)).await? {
+                FakeResponse::Full(response) => Some(response),
+                FakeResponse::Streamed(_) => Some(empty_response(StatusCode::MISDIRECTED_REQUEST)),
+                FakeResponse::None => None,
             })
         }
     };
-    let _ = trunks::serve(connection, answer).await;
+    let _ = mux::serve(connection, answer).await;
 }
 
 async fn handle(
     mut request: Request<Incoming>,
-    desk: &Desk,
+    desk: &SharedState,
     upgrade: &Mutex<Option<OnUpgrade>>,
-) -> io::Result<Response<Fed>> {
+) -> io::Result<Response<ChannelBody>> {
     if request.uri().path() == "/readyz" {
         let probes = *desk.probes.lock().unwrap();
         return Ok(match probes {
-            Probes::MemberOf(cluster) => {
-                let mut ready = empty(StatusCode::OK);
+            ProbeReply::MemberOf(cluster) => {
+                let mut ready = empty_response(StatusCode::OK);
                 ready.headers_mut().insert("raft-node", 1.into());
                 ready.headers_mut().insert("raft-cluster", cluster.parse().expect("it is text"));
                 ready
             }
-            Probes::Names(node, leader) => {
-                let mut ready = empty(StatusCode::OK);
+            ProbeReply::IdAndLeader(node, leader) => {
+                let mut ready = empty_response(StatusCode::OK);
                 ready.headers_mut().insert("raft-node", node.into());
                 if leader != 0 {
                     ready.headers_mut().insert("raft-leader", leader.into());
                 }
                 ready
             }
-            Probes::Ready => empty(StatusCode::OK),
-            Probes::NotReady => empty(StatusCode::SERVICE_UNAVAILABLE),
-            Probes::Silent => std::future::pending().await,
+            ProbeReply::Ready => empty_response(StatusCode::OK),
+            ProbeReply::NotReady => empty_response(StatusCode::SERVICE_UNAVAILABLE),
+            ProbeReply::Silent => std::future::pending().await,
         });
     }
     if request.uri().path() == "/v1/trunk" {
         if !desk.knows_trunks.load(Ordering::Relaxed) {
-            return Ok(empty(StatusCode::NOT_FOUND));
+            return Ok(empty_response(StatusCode::NOT_FOUND));
         }
-        let (response, trunk) = trunks::accept(&mut request);
+        let (response, trunk) = mux::accept_upgrade(&mut request);
         *upgrade.lock().unwrap() = Some(trunk);
         return Ok(response);
     }
     let (head, body) = request.into_parts();
     let are_events = head.uri.path().ends_with("stream");
     let body = body.collect().await.map_err(io::Error::other)?.to_bytes();
-    match desk.answer(Request::from_parts(head, body), None).await? {
-        Answer::Piecewise(pieces) if are_events => {
+    match desk.respond(Request::from_parts(head, body), None).await? {
+        FakeResponse::Streamed(pieces) if are_events => {
             let response = Response::builder().header("content-type", "text/event-stream");
-            Ok(response.body(fed(pieces)).expect("the header is valid"))
+            Ok(response.body(channel_body(pieces)).expect("the header is valid"))
         }
-        Answer::Whole(response) => {
+        FakeResponse::Full(response) => {
             Ok(response.map(|body| body.map_err(|never| match never {}).boxed()))
         }
-        Answer::Piecewise(pieces) => Ok(Response::new(fed(pieces))),
-        Answer::None => Err(io::Error::other("told to give no answer")),
+        FakeResponse::Streamed(pieces) => Ok(Response::new(channel_body(pieces))),
+        FakeResponse::None => Err(io::Error::other("told to give no answer")),
     }
 }
 
-fn empty<B: Default>(status: StatusCode) -> Response<B> {
+fn empty_response<B: Default>(status: StatusCode) -> Response<B> {
     let mut response = Response::new(B::default());
     *response.status_mut() = status;
     response
 }
 
-enum Answer {
-    Whole(Response<Full<Bytes>>),
-    Piecewise(Pieces),
+enum FakeResponse {
+    Full(Response<Full<Bytes>>),
+    Streamed(ChunkReceiver),
     None,
 }
 
-impl Desk {
+impl SharedState {
     /// Handles a request as the test says. An error breaks the connection.
-    async fn answer(&self, request: Request<Bytes>, trunk: Option<u64>) -> io::Result<Answer> {
+    async fn respond(
+        &self,
+        request: Request<Bytes>,
+        trunk: Option<u64>,
+    ) -> io::Result<FakeResponse> {
         let (head, body) = request.into_parts();
         let target = head.uri.to_string();
-        if target == trunks::WHICH_WAY {
-            let way = if trunk.is_some() { trunks::ON_A_TRUNK } else { "alone" };
-            return Ok(Answer::Whole(Response::new(way.into())));
+        if target == mux::WHICH_WAY {
+            let way = if trunk.is_some() { mux::MULTIPLEXED } else { "alone" };
+            return Ok(FakeResponse::Full(Response::new(way.into())));
         }
-        let seen = Seen { method: head.method, target, headers: head.headers, body, trunk };
+        let seen = SeenRequest { method: head.method, target, headers: head.headers, body, trunk };
         self.seen.lock().unwrap().push(seen.clone());
         let behaviour = Arc::clone(&self.behaviour.lock().unwrap());
         match behaviour(&seen) {
-            Act::Reply(response) => Ok(Answer::Whole(response)),
-            Act::Stream(pieces) => Ok(Answer::Piecewise(pieces)),
-            Act::Break => Err(io::Error::other("told to break")),
-            Act::Lose => Ok(Answer::None),
-            Act::Hang => std::future::pending().await,
-            Act::Wait(told, text) => {
+            Action::Reply(response) => Ok(FakeResponse::Full(response)),
+            Action::Stream(pieces) => Ok(FakeResponse::Streamed(pieces)),
+            Action::Disconnect => Err(io::Error::other("told to break")),
+            Action::NoResponse => Ok(FakeResponse::None),
+            Action::Hang => std::future::pending().await,
+            Action::Wait(told, text) => {
                 told.notified().await;
                 let named = Response::builder().header("raft-node", "fake");
-                Ok(Answer::Whole(named.body(text.into()).expect("the header is valid")))
+                Ok(FakeResponse::Full(named.body(text.into()).expect("the header is valid")))
             }
         }
     }
 }
 
-type Fed = BoxBody<Bytes, io::Error>;
+type ChannelBody = BoxBody<Bytes, io::Error>;
 
-fn fed(pieces: Pieces) -> Fed {
+fn channel_body(pieces: ChunkReceiver) -> ChannelBody {
     let pieces = poll_fn(move |cx| {
         let piece = pieces.lock().unwrap().poll_recv(cx);
         piece.map(|piece| piece.map(|piece| Ok(Frame::data(piece))))

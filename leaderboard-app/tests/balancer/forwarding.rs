@@ -5,30 +5,30 @@ use bytes::Bytes;
 use http::{Request, Response};
 use http_body_util::{BodyExt, Full};
 
-use crate::fake::{Act, Node, Seen, stream, within};
-use crate::front::{Front, config};
-use crate::trunks::{Way, both_ways};
+use crate::fake::{Action, Node, SeenRequest, streaming_behaviour, with_timeout};
+use crate::harness::{TestBalancer, test_config};
+use crate::mux::{Transport, both_ways};
 
 both_ways![run:
-    requests_go_round_evenly,
-    a_request_reaches_the_node_unchanged_but_for_the_hop,
-    what_a_trusted_proxy_says_is_continued,
-    a_reply_reaches_the_client_unchanged_but_for_the_hop,
-    an_answer_streams_while_the_node_still_writes_it,
+    requests_are_distributed_evenly,
+    request_is_forwarded_without_hop_by_hop_headers,
+    trusted_proxy_forwarded_headers_are_extended,
+    response_is_relayed_without_hop_by_hop_headers,
+    response_streams_while_node_still_writes,
 ];
 
-async fn requests_go_round_evenly(way: Way) {
+async fn requests_are_distributed_evenly(way: Transport) {
     let nodes = [Node::named("a").await, Node::named("b").await, Node::named("c").await];
-    let front = way.before(&nodes.each_ref()).await;
+    let front = way.start_balancer(&nodes.each_ref()).await;
     for _ in 0..30 {
         assert_eq!(front.get("/top_n_scores").await.status, 200);
     }
-    assert_eq!(nodes.each_ref().map(|node| node.seen().len()), [10, 10, 10]);
+    assert_eq!(nodes.each_ref().map(|node| node.requests().len()), [10, 10, 10]);
 }
 
-async fn a_request_reaches_the_node_unchanged_but_for_the_hop(way: Way) {
+async fn request_is_forwarded_without_hop_by_hop_headers(way: Transport) {
     let node = Node::named("a").await;
-    let front = way.before(&[&node]).await;
+    let front = way.start_balancer(&[&node]).await;
     let headers = [
         ("connection", "x-private"),
         ("x-private", "1"),
@@ -46,7 +46,7 @@ async fn a_request_reaches_the_node_unchanged_but_for_the_hop(way: Way) {
     let reply = front.request("POST", target, &headers, r#"{"player":"alice"}"#).await;
     assert_eq!(reply.text(), "a");
 
-    let seen = &node.seen()[0];
+    let seen = &node.requests()[0];
     assert_eq!((seen.method.as_str(), seen.target.as_str()), ("POST", target));
     assert_eq!(seen.body, r#"{"player":"alice"}"#);
     for gone in ["connection", "x-private", "te", "upgrade", "proxy-authorization"] {
@@ -63,11 +63,11 @@ async fn a_request_reaches_the_node_unchanged_but_for_the_hop(way: Way) {
 }
 
 /// The balancer may run behind another proxy, such as one that ends TLS.
-async fn what_a_trusted_proxy_says_is_continued(way: Way) {
+async fn trusted_proxy_forwarded_headers_are_extended(way: Transport) {
     let node = Node::named("a").await;
-    let mut config = config(&[&node]);
+    let mut config = test_config(&[&node]);
     config.protection.trusted_proxies = vec!["127.0.0.0/8".parse().unwrap()];
-    let front = way.with(config, &[&node]).await;
+    let front = way.start_with_config(config, &[&node]).await;
     let headers = [
         ("x-forwarded-for", "10.1.1.1"),
         ("x-forwarded-host", "game.example"),
@@ -75,7 +75,7 @@ async fn what_a_trusted_proxy_says_is_continued(way: Way) {
         ("forwarded", "for=10.1.1.1;proto=https"),
     ];
     assert_eq!(front.request("GET", "/", &headers, "").await.status, 200);
-    let seen = &node.seen()[0];
+    let seen = &node.requests()[0];
     assert_eq!(seen.header("x-forwarded-for"), Some("10.1.1.1, 127.0.0.1"));
     assert_eq!(seen.header("x-forwarded-host"), Some("game.example"));
     assert_eq!(seen.header("x-forwarded-proto"), Some("https"));
@@ -83,7 +83,7 @@ async fn what_a_trusted_proxy_says_is_continued(way: Way) {
     assert_eq!(seen.header("forwarded"), Some(forwarded));
 }
 
-async fn a_reply_reaches_the_client_unchanged_but_for_the_hop(way: Way) {
+async fn response_is_relayed_without_hop_by_hop_headers(way: Transport) {
     let node = Node::start(|_| {
         let response = Response::builder()
             .status(422)
@@ -95,10 +95,10 @@ async fn a_reply_reaches_the_client_unchanged_but_for_the_hop(way: Way) {
             .header("raft-leader", "2")
             .header("link", "</player_rankings?cursor=x>; rel=\"next\"")
             .body(Full::from("{}"));
-        Act::Reply(response.unwrap())
+        Action::Reply(response.unwrap())
     })
     .await;
-    let front = way.before(&[&node]).await;
+    let front = way.start_balancer(&[&node]).await;
     let reply = front.get("/player_rankings").await;
     assert_eq!((reply.status, reply.text()), (422, "{}"));
     for gone in ["x-private", "keep-alive"] {
@@ -110,18 +110,18 @@ async fn a_reply_reaches_the_client_unchanged_but_for_the_hop(way: Way) {
 }
 
 #[tokio::test]
-async fn a_head_request_gets_the_length_and_no_body() {
+async fn head_request_gets_length_without_body() {
     let node = Node::named("four").await;
-    let front = Front::before(&[&node]).await;
+    let front = TestBalancer::start(&[&node]).await;
     let reply = front.request("HEAD", "/", &[], "").await;
     assert_eq!((reply.status, reply.text()), (200, ""));
     assert_eq!(reply.header("content-length"), Some("4"));
 }
 
-async fn an_answer_streams_while_the_node_still_writes_it(way: Way) {
-    let (feed, streaming) = stream();
+async fn response_streams_while_node_still_writes(way: Transport) {
+    let (feed, streaming) = streaming_behaviour();
     let node = Node::start(streaming).await;
-    let front = way.before(&[&node]).await;
+    let front = way.start_balancer(&[&node]).await;
     let piece = Bytes::from(vec![7; 64 << 10]);
 
     feed.send(piece.clone()).await.unwrap();
@@ -131,7 +131,7 @@ async fn an_answer_streams_while_the_node_still_writes_it(way: Way) {
     for round in 1..=64 {
         // Send the next piece only after the last one has arrived.
         while received < round * piece.len() {
-            let frame = within("a piece", body.frame()).await.expect("not the end").unwrap();
+            let frame = with_timeout("a piece", body.frame()).await.expect("not the end").unwrap();
             let data = frame.into_data().expect("no trailers");
             assert!(data.iter().all(|&byte| byte == 7));
             received += data.len();
@@ -143,17 +143,20 @@ async fn an_answer_streams_while_the_node_still_writes_it(way: Way) {
     let status = front.get("/lb/status").await.json();
     assert_eq!(status["nodes"][0]["in_flight"], 1, "an answer that streams is in flight");
     drop(feed);
-    assert!(within("the end", body.frame()).await.is_none());
-    let ways: Vec<_> = node.seen().iter().map(Seen::way).collect();
+    assert!(with_timeout("the end", body.frame()).await.is_none());
+    let ways: Vec<_> = node.requests().iter().map(SeenRequest::transport).collect();
     match way {
-        Way::Alone => assert_eq!(ways, [Way::Alone]),
-        Way::Trunk => assert_eq!(ways, [Way::Trunk, Way::Alone], "refused on the trunk"),
+        Transport::Pooled => assert_eq!(ways, [Transport::Pooled]),
+        Transport::Mux => {
+            assert_eq!(ways, [Transport::Mux, Transport::Pooled], "refused on the trunk")
+        }
     }
 }
 
 #[tokio::test]
-async fn a_large_answer_comes_whole() {
-    let node = Node::start(|_| Act::Reply(Response::new(Full::from(vec![b'x'; 32 << 20])))).await;
-    let front = Front::before(&[&node]).await;
+async fn large_response_arrives_complete() {
+    let node =
+        Node::start(|_| Action::Reply(Response::new(Full::from(vec![b'x'; 32 << 20])))).await;
+    let front = TestBalancer::start(&[&node]).await;
     assert_eq!(front.get("/").await.body.len(), 32 << 20);
 }

@@ -10,8 +10,8 @@ use leaderboard_app::protection::Access;
 use raft_grpc::{NodeConfig, NodeId, PeerSecurity};
 use raft_testkit::{Machine, World};
 
-use crate::fake::within;
-use crate::front::{Front, Reply};
+use crate::fake::with_timeout;
+use crate::harness::{Reply, TestBalancer};
 use crate::worlds::{in_world, seed};
 
 /// Three real nodes on simulated machines.
@@ -49,7 +49,7 @@ impl Cluster {
     }
 
     /// Cuts the follower off from the other nodes, but not from the balancer.
-    fn cut_follower(&self) {
+    fn partition_follower(&self) {
         let follower = &self.machines[self.follower];
         self.machines.iter().for_each(|other| self.world.cut(follower, other));
     }
@@ -60,7 +60,7 @@ impl Cluster {
 struct Browser(BTreeMap<String, String>);
 
 impl Browser {
-    async fn request(&mut self, front: &Front, method: &str, target: &str) -> Reply {
+    async fn request(&mut self, front: &TestBalancer, method: &str, target: &str) -> Reply {
         let jar: Vec<_> = self.0.iter().map(|(name, value)| format!("{name}={value}")).collect();
         let jar = jar.join("; ");
         let headers = [("sec-fetch-site", "same-origin"), ("cookie", jar.as_str())];
@@ -83,16 +83,16 @@ fn score(reply: &Reply) -> i64 {
 }
 
 /// The number of requests that the balancer has sent to a node.
-async fn tries(front: &Front, node: usize) -> u64 {
+async fn attempt_count(front: &TestBalancer, node: usize) -> u64 {
     front.get("/lb/status").await.json()["nodes"][node]["tries"].as_u64().unwrap()
 }
 
 /// Otherwise every third read would wait at that node for a leader that it cannot reach.
 #[test]
-fn a_node_without_a_leader_is_asked_last() {
+fn leaderless_node_is_tried_last() {
     Cluster::simulate(async |cluster| {
         let nodes = cluster.nodes.clone();
-        let front = Front::with(BalancerConfig {
+        let front = TestBalancer::with_config(BalancerConfig {
             probe_interval: Duration::from_millis(50),
             try_timeout: Duration::from_millis(400),
             ..BalancerConfig::new("127.0.0.1:0".parse().unwrap(), nodes)
@@ -101,12 +101,12 @@ fn a_node_without_a_leader_is_asked_last() {
         let lagging = cluster.follower;
         let reads_reach_it = async |wanted: bool| {
             loop {
-                let before = tries(&front, lagging).await;
+                let before = attempt_count(&front, lagging).await;
                 for _ in 0..6 {
                     assert_eq!(front.get("/top_n_scores").await.status, 200);
                     tokio::time::sleep(Duration::from_millis(20)).await;
                 }
-                if (tries(&front, lagging).await > before) == wanted {
+                if (attempt_count(&front, lagging).await > before) == wanted {
                     return;
                 }
             }
@@ -115,18 +115,18 @@ fn a_node_without_a_leader_is_asked_last() {
             if is_open {
                 cluster.world.heal();
             } else {
-                cluster.cut_follower();
+                cluster.partition_follower();
             }
-            within("the balancer to notice", reads_reach_it(is_open)).await;
+            with_timeout("the balancer to notice", reads_reach_it(is_open)).await;
         }
     });
 }
 
 #[test]
-fn a_browser_sees_no_score_fall_while_a_node_lags() {
+fn browser_reads_stay_monotonic_while_node_lags() {
     Cluster::simulate(async |cluster| {
         let nodes = cluster.nodes.clone();
-        let front = Front::with(BalancerConfig {
+        let front = TestBalancer::with_config(BalancerConfig {
             // Without probes the balancer does not notice which node lags.
             probe_interval: Duration::from_secs(3600),
             try_timeout: Duration::from_millis(400),
@@ -135,7 +135,7 @@ fn a_browser_sees_no_score_fall_while_a_node_lags() {
         .await;
         let mut browser = Browser::default();
         let mut voted = score(&browser.request(&front, "POST", VOTE).await);
-        cluster.cut_follower();
+        cluster.partition_follower();
 
         let (mut last, mut falls, mut last_without) = (0, 0, 0);
         for round in 0..9 {

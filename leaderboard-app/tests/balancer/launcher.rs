@@ -7,10 +7,10 @@ use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::UnixListener;
 
 use crate::fake::Node;
-use crate::front::{Front, config};
+use crate::harness::{TestBalancer, test_config};
 
 /// A balancer with a launcher that echoes each request.
-async fn launched() -> (Front, TempDir) {
+async fn start_with_launcher() -> (TestBalancer, TempDir) {
     let dir = tempfile::tempdir().unwrap();
     let socket = dir.path().join("socket");
     let listener = UnixListener::bind(&socket).unwrap();
@@ -23,14 +23,14 @@ async fn launched() -> (Front, TempDir) {
         }
     });
     let node = Node::named("a").await;
-    let mut config = config(&[&node]);
+    let mut config = test_config(&[&node]);
     config.launcher = Some(socket);
-    (Front::with(config).await, dir)
+    (TestBalancer::with_config(config).await, dir)
 }
 
 #[tokio::test]
-async fn an_order_reaches_the_launcher_as_it_would_be_typed() {
-    let (front, _dir) = launched().await;
+async fn admin_request_reaches_launcher_as_command_line() {
+    let (front, _dir) = start_with_launcher().await;
     assert_eq!(front.get("/lb/launcher").await.json(), json!({ "told": "\n" }));
     assert_eq!(front.post("/lb/launcher/kill/2", "").await.json(), json!({ "told": "kill 2\n" }));
     let overview = front.get("/lb/cluster").await.json();
@@ -43,8 +43,8 @@ async fn an_order_reaches_the_launcher_as_it_would_be_typed() {
 }
 
 #[tokio::test]
-async fn an_order_that_is_not_answered_in_time_may_be_carried_out() {
-    let (front, dir) = launched().await;
+async fn unanswered_launcher_command_has_unknown_outcome() {
+    let (front, dir) = start_with_launcher().await;
     let socket = dir.path().join("socket");
     std::fs::remove_file(&socket).unwrap();
     let silent = UnixListener::bind(socket).unwrap();
@@ -60,8 +60,8 @@ async fn an_order_that_is_not_answered_in_time_may_be_carried_out() {
 /// A browser sends such headers for a page of another site, even if that site's name resolves to
 /// this address.
 #[tokio::test]
-async fn a_page_of_another_site_gives_no_orders() {
-    let (front, _dir) = launched().await;
+async fn cross_origin_launcher_command_is_rejected() {
+    let (front, _dir) = start_with_launcher().await;
     let host = front.address.to_string();
     for (origin, host) in [
         ("https://evil.example", &*host),
@@ -78,12 +78,12 @@ async fn a_page_of_another_site_gives_no_orders() {
 }
 
 #[tokio::test]
-async fn no_other_balancer_takes_orders() {
+async fn balancer_without_launcher_rejects_commands() {
     let node = Node::named("a").await;
-    let front = Front::before(&[&node]).await;
+    let front = TestBalancer::start(&[&node]).await;
     for reply in [front.get("/lb/launcher").await, front.post("/lb/launcher/kill/2", "").await] {
         reply.assert_problem(404, "unknown_path", "not_applied", "never");
     }
-    assert!(node.seen().is_empty());
+    assert!(node.requests().is_empty());
     assert!(front.get("/lb/cluster").await.json()["balancer"]["launcher"].is_null());
 }

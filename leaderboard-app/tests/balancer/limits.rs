@@ -9,54 +9,54 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use crate::fake::{Act, Node, stream, until, within};
-use crate::front::{Front, config};
-use crate::raw::Raw;
-use crate::slow_clients::{connect, crowd, trickle};
-use crate::trunks::{Way, both_ways};
+use crate::fake::{Action, Node, streaming_behaviour, wait_until, with_timeout};
+use crate::harness::{TestBalancer, test_config};
+use crate::mux::{Transport, both_ways};
+use crate::raw::RawClient;
+use crate::slow_clients::{connect, open_idle_connections, send_slowly};
 use crate::worlds::simulate;
 
 both_ways![simulate:
-    all_bodies_together_are_bounded,
-    what_is_in_flight_is_finished_before_the_end,
-    the_end_does_not_wait_for_ever,
-    a_client_that_leaves_is_forgotten,
+    total_buffered_body_bytes_are_bounded,
+    shutdown_drains_in_flight_requests,
+    shutdown_is_bounded_by_drain_timeout,
+    disconnected_client_releases_in_flight_count,
 ];
 
 #[tokio::test]
-async fn a_body_of_one_mebibyte_passes_and_one_byte_more_does_not() {
+async fn body_limit_is_exactly_one_mebibyte() {
     let node = Node::named("a").await;
-    let front = Front::before(&[&node]).await;
+    let front = TestBalancer::start(&[&node]).await;
     let largest = "x".repeat(1 << 20);
     assert_eq!(front.post("/add_vote", &largest).await.status, 200);
-    assert_eq!(node.seen()[0].body.len(), 1 << 20);
+    assert_eq!(node.requests()[0].body.len(), 1 << 20);
     let reply = front.post("/add_vote", &format!("{largest}x")).await;
     reply.assert_problem(413, "body_too_large", "not_applied", "never");
-    assert_eq!(node.seen().len(), 1);
+    assert_eq!(node.requests().len(), 1);
 }
 
 #[tokio::test]
-async fn a_chunked_body_is_measured_as_it_comes() {
+async fn oversized_chunked_body_is_rejected() {
     let node = Node::named("a").await;
-    let front = Front::before(&[&node]).await;
-    let mut raw = Raw::connect(front.address).await;
+    let front = TestBalancer::start(&[&node]).await;
+    let mut raw = RawClient::connect(front.address).await;
     raw.send("POST / HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\n\r\n").await;
     let chunk = format!("10000\r\n{}\r\n", "x".repeat(1 << 16));
     for _ in 0..20 {
         raw.send(&chunk).await;
     }
     raw.send("0\r\n\r\n").await;
-    assert!(raw.until_closed().await.starts_with("HTTP/1.1 413 "));
-    assert!(node.seen().is_empty());
+    assert!(raw.read_to_close().await.starts_with("HTTP/1.1 413 "));
+    assert!(node.requests().is_empty());
 }
 
 /// A client that keeps sending can still read why its request was refused.
 #[tokio::test]
-async fn what_comes_after_a_refusal_does_not_destroy_it() {
+async fn lingering_close_keeps_error_response_readable() {
     let node = Node::named("a").await;
-    let mut config = config(&[&node]);
+    let mut config = test_config(&[&node]);
     config.bodies_bytes_max = 0;
-    let front = Front::with(config).await;
+    let front = TestBalancer::with_config(config).await;
     let length = "Content-Length: 2097152\r\n\r\n";
     for (head, status) in [
         (format!("POST / HTTP/1.1\r\nHost: a\r\n{length}"), "413"),
@@ -68,48 +68,48 @@ async fn what_comes_after_a_refusal_does_not_destroy_it() {
         (format!("GET / HTTP/1.1\r\nHost: a\r\nX-Long: {}", "x".repeat(20 << 10)), "431"),
         ("POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 1048576\r\n\r\nx".to_owned(), "503"),
     ] {
-        let mut raw = Raw::connect(front.address).await;
+        let mut raw = RawClient::connect(front.address).await;
         raw.send(&head).await;
-        raw.replied().await;
+        raw.wait_for_reply().await;
         for _ in 0..16 {
             raw.send(&"x".repeat(1 << 16)).await;
         }
-        let reply = raw.until_closed().await;
+        let reply = raw.read_to_close().await;
         assert!(reply.starts_with(&format!("HTTP/1.1 {status} ")), "{head}: {reply}");
         assert!(reply.contains("\r\nconnection: close\r\n"), "{head}: {reply}");
     }
-    assert!(node.seen().is_empty());
+    assert!(node.requests().is_empty());
 }
 
 #[tokio::test]
-async fn who_asks_first_is_refused_before_the_body() {
-    let front = Front::before(&[&Node::named("a").await]).await;
-    let mut raw = Raw::connect(front.address).await;
+async fn oversized_expect_continue_is_rejected_before_body() {
+    let front = TestBalancer::start(&[&Node::named("a").await]).await;
+    let mut raw = RawClient::connect(front.address).await;
     raw.send(
         "POST / HTTP/1.1\r\nHost: a\r\nExpect: 100-continue\r\nContent-Length: 9999999\r\n\r\n",
     )
     .await;
-    assert!(raw.until_closed().await.starts_with("HTTP/1.1 413 "));
+    assert!(raw.read_to_close().await.starts_with("HTTP/1.1 413 "));
 }
 
-async fn all_bodies_together_are_bounded(way: Way) {
+async fn total_buffered_body_bytes_are_bounded(way: Transport) {
     let answer = Arc::new(Notify::new());
     let held = Arc::clone(&answer);
-    let node = Node::start(move |_| Act::Wait(Arc::clone(&held), "a")).await;
-    let mut config = config(&[&node]);
+    let node = Node::start(move |_| Action::Wait(Arc::clone(&held), "a")).await;
+    let mut config = test_config(&[&node]);
     config.bodies_bytes_max = 1000;
-    let front = way.with(config, &[&node]).await;
+    let front = way.start_with_config(config, &[&node]).await;
     let body = "x".repeat(800);
     let first = front.post("/", &body);
     let second = async {
-        until("the first to be at the node", || !node.seen().is_empty()).await;
+        wait_until("the first to be at the node", || !node.requests().is_empty()).await;
         front.post("/", &body).await.assert_problem(503, "overloaded", "not_applied", "safe");
-        node.behave(|_| Act::ok("a"));
+        node.set_behaviour(|_| Action::ok("a"));
         answer.notify_one();
     };
     assert_eq!(tokio::join!(first, second).0.status, 200);
     assert_eq!(front.post("/", &body).await.status, 200, "the first one has freed its share");
-    node.behave(|_| Act::Hang);
+    node.set_behaviour(|_| Action::Hang);
     for _ in 0..2 {
         let late = front.request("POST", "/", &[("request-timeout", "200ms")], &body).await;
         let code = &late.json()["code"];
@@ -121,150 +121,151 @@ async fn all_bodies_together_are_bounded(way: Way) {
 }
 
 #[test]
-fn a_body_that_does_not_come_ends_the_wait() {
+fn incomplete_body_times_out_with_408() {
     simulate(async {
         let node = Node::named("a").await;
-        let front = Front::before(&[&node]).await;
-        let mut raw = Raw::connect(front.address).await;
+        let front = TestBalancer::start(&[&node]).await;
+        let mut raw = RawClient::connect(front.address).await;
         raw.send(
             "POST / HTTP/1.1\r\nHost: a\r\nRequest-Timeout: 200ms\r\nContent-Length: 5\r\n\r\nx",
         )
         .await;
-        assert!(raw.until_closed().await.starts_with("HTTP/1.1 408 "));
-        assert!(node.seen().is_empty());
+        assert!(raw.read_to_close().await.starts_with("HTTP/1.1 408 "));
+        assert!(node.requests().is_empty());
     });
 }
 
 #[test]
-fn a_head_that_does_not_come_ends_the_connection() {
+fn incomplete_head_times_out_and_closes_connection() {
     simulate(async {
         let node = Node::named("a").await;
-        let mut config = config(&[&node]);
+        let mut config = test_config(&[&node]);
         config.head_read_timeout = Duration::from_millis(200);
-        let front = Front::with(config).await;
-        let mut raw = Raw::connect(front.address).await;
+        let front = TestBalancer::with_config(config).await;
+        let mut raw = RawClient::connect(front.address).await;
         raw.send("GET / HTTP/1.1\r\nHost: a\r\nX-Slow:").await;
-        raw.until_closed().await;
-        assert!(node.seen().is_empty());
+        raw.read_to_close().await;
+        assert!(node.requests().is_empty());
     });
 }
 
 #[tokio::test]
-async fn a_head_that_is_too_large_is_refused() {
+async fn oversized_head_is_rejected() {
     let node = Node::named("a").await;
-    let front = Front::before(&[&node]).await;
+    let front = TestBalancer::start(&[&node]).await;
     let long = "x".repeat(20 << 10);
     let reply = front.request("GET", "/", &[("x-long", &long)], "").await;
     reply.assert_problem(431, "head_too_large", "not_applied", "never");
-    assert!(node.seen().is_empty());
+    assert!(node.requests().is_empty());
 }
 
 #[test]
-fn connection_over_the_limit_waits_for_a_busy_one() {
+fn connection_over_limit_waits_for_busy_slot() {
     simulate(async {
         let served = Arc::new(Notify::new());
         let told = Arc::clone(&served);
         let node = Node::start(move |seen| match &*seen.target {
-            "/first" => Act::Wait(Arc::clone(&told), "first"),
-            _ => Act::ok("a"),
+            "/first" => Action::Wait(Arc::clone(&told), "first"),
+            _ => Action::ok("a"),
         });
         let node = node.await;
-        let mut config = config(&[&node]);
+        let mut config = test_config(&[&node]);
         config.connections_max = 1;
-        let front = Front::with(config).await;
-        let mut first = Raw::connect(front.address).await;
+        let front = TestBalancer::with_config(config).await;
+        let mut first = RawClient::connect(front.address).await;
         first.send("GET /first HTTP/1.1\r\nHost: a\r\n\r\n").await;
-        until("the first to be at the node", || !node.seen().is_empty()).await;
-        let mut second = Raw::connect(front.address).await;
+        wait_until("the first to be at the node", || !node.requests().is_empty()).await;
+        let mut second = RawClient::connect(front.address).await;
         second.send("GET /second HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n").await;
         // If the first connection were idle, the balancer would close it earlier.
-        let waiting = tokio::time::timeout(Duration::from_millis(1500), second.replied()).await;
+        let waiting =
+            tokio::time::timeout(Duration::from_millis(1500), second.wait_for_reply()).await;
         assert!(waiting.is_err(), "there is no limit");
         served.notify_one();
-        first.until("first").await;
-        second.until_closed().await;
-        let order: Vec<_> = node.seen().into_iter().map(|seen| seen.target).collect();
+        first.read_until("first").await;
+        second.read_to_close().await;
+        let order: Vec<_> = node.requests().into_iter().map(|seen| seen.target).collect();
         assert_eq!(order, ["/first", "/second"]);
     });
 }
 
 #[test]
-fn a_byte_now_and_then_does_not_keep_a_connection() {
+fn trickling_client_times_out() {
     simulate(async {
         let node = Node::named("a").await;
-        let mut config = config(&[&node]);
+        let mut config = test_config(&[&node]);
         config.head_read_timeout = Duration::from_millis(500);
-        let front = Front::with(config).await;
+        let front = TestBalancer::with_config(config).await;
         let vote = "POST /add_vote HTTP/1.1\r\nHost: a\r\n";
         let body = format!("{vote}Request-Timeout: 500ms\r\nContent-Length: 99999\r\n\r\n");
         let (head, body) =
-            tokio::join!(trickle(front.address, vote), trickle(front.address, &body));
+            tokio::join!(send_slowly(front.address, vote), send_slowly(front.address, &body));
         assert!(head.is_empty() || head.starts_with("HTTP/1.1 408"), "{head}");
         assert!(body.starts_with("HTTP/1.1 408"), "{body}");
-        assert!(node.seen().is_empty());
+        assert!(node.requests().is_empty());
     });
 }
 
 #[test]
-fn a_silent_crowd_makes_room() {
+fn idle_connections_are_evicted_for_new_client() {
     simulate(async {
         let node = Node::named("a").await;
-        let mut config = config(&[&node]);
+        let mut config = test_config(&[&node]);
         config.connections_max = 20;
         config.head_read_timeout = Duration::from_secs(60 * 60);
-        let front = Front::with(config).await;
-        let silent = crowd(front.address, 100).await;
-        assert_eq!(within("its turn", front.get("/")).await.status, 200);
+        let front = TestBalancer::with_config(config).await;
+        let silent = open_idle_connections(front.address, 100).await;
+        assert_eq!(with_timeout("its turn", front.get("/")).await.status, 200);
         drop(silent);
     });
 }
 
-async fn what_is_in_flight_is_finished_before_the_end(way: Way) {
-    let (feed, streaming) = stream();
+async fn shutdown_drains_in_flight_requests(way: Transport) {
+    let (feed, streaming) = streaming_behaviour();
     let node = Node::start(streaming).await;
-    let mut config = config(&[&node]);
+    let mut config = test_config(&[&node]);
     config.drain_timeout = Duration::from_secs(60 * 60);
-    let mut front = way.with(config, &[&node]).await;
+    let mut front = way.start_with_config(config, &[&node]).await;
     let idle = connect(front.address).await.unwrap();
-    let mut raw = Raw::connect(front.address).await;
+    let mut raw = RawClient::connect(front.address).await;
     raw.send("GET / HTTP/1.1\r\nHost: a\r\n\r\n").await;
     feed.send(Bytes::from("first")).await.unwrap();
-    raw.until("first").await;
+    raw.read_until("first").await;
 
     front.stop();
     let address = front.address;
     let refused = async { while connect(address).await.is_ok() {} };
-    within("new connections to be refused", refused).await;
+    with_timeout("new connections to be refused", refused).await;
     feed.send(Bytes::from("second")).await.unwrap();
     drop(feed);
-    assert!(raw.until_closed().await.contains("second"));
-    within("the end, without the drain timeout", front.ended()).await;
+    assert!(raw.read_to_close().await.contains("second"));
+    with_timeout("the end, without the drain timeout", front.wait_stopped()).await;
     drop(idle);
 }
 
-async fn the_end_does_not_wait_for_ever(way: Way) {
-    let node = Node::start(|_| Act::Hang).await;
-    let mut config = config(&[&node]);
+async fn shutdown_is_bounded_by_drain_timeout(way: Transport) {
+    let node = Node::start(|_| Action::Hang).await;
+    let mut config = test_config(&[&node]);
     config.drain_timeout = Duration::from_millis(100);
-    let mut front = way.with(config, &[&node]).await;
-    let mut stream = Raw::connect(front.address).await;
+    let mut front = way.start_with_config(config, &[&node]).await;
+    let mut stream = RawClient::connect(front.address).await;
     stream.send("GET / HTTP/1.1\r\nHost: a\r\n\r\n").await;
-    until("the request to be at the node", || !node.seen().is_empty()).await;
+    wait_until("the request to be at the node", || !node.requests().is_empty()).await;
     front.stop();
     let started = Instant::now();
-    front.ended().await;
+    front.wait_stopped().await;
     assert!(started.elapsed() < Duration::from_secs(5));
-    assert_eq!(stream.until_closed().await, "");
+    assert_eq!(stream.read_to_close().await, "");
 }
 
-async fn a_client_that_leaves_is_forgotten(way: Way) {
+async fn disconnected_client_releases_in_flight_count(way: Transport) {
     // At its deadline: until then, it looks like a client that has closed only its half.
-    let node = Node::start(|_| Act::Hang).await;
-    let front = way.before(&[&node]).await;
-    let mut raw = Raw::connect(front.address).await;
+    let node = Node::start(|_| Action::Hang).await;
+    let front = way.start_balancer(&[&node]).await;
+    let mut raw = RawClient::connect(front.address).await;
     raw.send("POST / HTTP/1.1\r\nHost: a\r\nRequest-Timeout: 1s\r\nContent-Length: 0\r\n\r\n")
         .await;
-    until("the request to be at the node", || !node.seen().is_empty()).await;
+    wait_until("the request to be at the node", || !node.requests().is_empty()).await;
     drop(raw);
     let forgotten = async {
         loop {
@@ -275,11 +276,11 @@ async fn a_client_that_leaves_is_forgotten(way: Way) {
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
     };
-    within("the request to be forgotten", forgotten).await;
+    with_timeout("the request to be forgotten", forgotten).await;
 }
 
 #[tokio::test]
-async fn what_cannot_work_is_refused_at_the_start() {
+async fn invalid_config_is_rejected_at_bind() {
     let any = "127.0.0.1:0".parse().unwrap();
     let nothing = Balancer::bind(BalancerConfig::new(any, Vec::new())).await;
     assert!(matches!(nothing.unwrap_err(), BalancerError::NoNodes));
@@ -298,12 +299,12 @@ async fn what_cannot_work_is_refused_at_the_start() {
 }
 
 #[test]
-fn a_client_that_asks_too_often_is_told_when_to_come_back() {
+fn rate_limited_client_gets_retry_after() {
     simulate(async {
         let node = Node::named("a").await;
-        let mut config = config(&[&node]);
+        let mut config = test_config(&[&node]);
         config.protection.rate_limit = Some("3/m".parse().unwrap());
-        let front = Front::with(config).await;
+        let front = TestBalancer::with_config(config).await;
         for _ in 0..3 {
             assert_eq!(front.get("/").await.status, 200);
         }
@@ -316,7 +317,7 @@ fn a_client_that_asks_too_often_is_told_when_to_come_back() {
             let wait: u32 = reply.header("retry-after").unwrap().parse().unwrap();
             assert!((1..=20).contains(&wait), "{wait}");
         }
-        assert_eq!(node.seen().len(), 3);
+        assert_eq!(node.requests().len(), 3);
         for probe in ["/livez", "/readyz"] {
             assert_eq!(front.get(probe).await.status, 200, "{probe}");
         }
@@ -324,37 +325,38 @@ fn a_client_that_asks_too_often_is_told_when_to_come_back() {
 }
 
 #[tokio::test]
-async fn who_does_not_read_the_answer_makes_room() {
+async fn client_that_stops_reading_loses_its_slot() {
     let large = "x".repeat(32 << 20);
-    let node = Node::start(
-        move |seen| if seen.target == "/large" { Act::ok(&large) } else { Act::ok("a") },
-    );
+    let node =
+        Node::start(
+            move |seen| if seen.target == "/large" { Action::ok(&large) } else { Action::ok("a") },
+        );
     let node = node.await;
-    let mut config = config(&[&node]);
+    let mut config = test_config(&[&node]);
     config.connections_max = 1;
     config.head_read_timeout = Duration::from_millis(300);
-    let front = Front::with(config).await;
-    let mut raw = Raw::connect(front.address).await;
+    let front = TestBalancer::with_config(config).await;
+    let mut raw = RawClient::connect(front.address).await;
     raw.send("GET /large HTTP/1.1\r\nHost: a\r\n\r\n").await;
-    until("the request to be at the node", || !node.seen().is_empty()).await;
-    assert_eq!(within("a place to be free", front.get("/")).await.status, 200);
+    wait_until("the request to be at the node", || !node.requests().is_empty()).await;
+    assert_eq!(with_timeout("a place to be free", front.get("/")).await.status, 200);
     drop(raw);
 }
 
 #[tokio::test]
-async fn a_client_has_only_so_many_connections() {
+async fn connections_per_client_are_limited() {
     let node = Node::named("a").await;
-    let mut config = config(&[&node]);
+    let mut config = test_config(&[&node]);
     config.protection.connections_per_client = Some(2);
-    let front = Front::with(config).await;
+    let front = TestBalancer::with_config(config).await;
     let mut open = Vec::new();
     for _ in 0..2 {
-        let mut raw = Raw::connect(front.address).await;
+        let mut raw = RawClient::connect(front.address).await;
         raw.send("GET / HTTP/1.1\r\nHost: a\r\n\r\n").await;
-        raw.until("a").await;
+        raw.read_until("a").await;
         open.push(raw);
     }
-    assert_eq!(Raw::connect(front.address).await.until_closed().await, "");
+    assert_eq!(RawClient::connect(front.address).await.read_to_close().await, "");
     open.pop();
     let served = async {
         loop {
@@ -365,5 +367,5 @@ async fn a_client_has_only_so_many_connections() {
             }
         }
     };
-    within("a place to be free", served).await;
+    with_timeout("a place to be free", served).await;
 }

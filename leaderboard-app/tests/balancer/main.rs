@@ -6,22 +6,23 @@
 mod access;
 mod boards;
 mod budget;
+mod circuit_breaker;
 mod clusters;
-mod ejection;
 mod failover;
 mod fake;
 mod forwarding;
-mod front;
+mod harness;
 #[path = "../common/hostile.rs"]
 mod hostile;
 mod lagging;
 mod launcher;
 mod limits;
 mod members;
+mod multiplexing;
+mod mux;
 mod raw;
 mod retries;
 mod sessions;
-mod sharing;
 #[path = "../common/slow.rs"]
 mod slow_clients;
 mod status;
@@ -29,5 +30,4 @@ mod streams;
 mod tls;
 #[path = "../common/tls_client.rs"]
 mod tls_client;
-mod trunks;
 mod worlds;

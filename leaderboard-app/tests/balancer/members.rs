@@ -12,13 +12,13 @@ use leaderboard_app::protection::Access;
 use raft_grpc::{NodeConfig, NodeId};
 use serde_json::json;
 
-use crate::fake::{own_address, until, within};
-use crate::front::{Front, Reply};
+use crate::fake::{unique_loopback, wait_until, with_timeout};
+use crate::harness::{Reply, TestBalancer};
 
 const KEY: (&str, &str) = ("authorization", "Bearer play");
 
 /// A node that listens at `at` for the others. Node 1 founds the cluster, the others join it.
-async fn start(id: u64, at: SocketAddr, first: SocketAddr, directory: &Path) -> Node {
+async fn start_node(id: u64, at: SocketAddr, first: SocketAddr, directory: &Path) -> Node {
     let (local, id) = (SocketAddr::new(at.ip(), 0), NodeId::new(id).unwrap());
     let peers = BTreeMap::from([(NodeId::new(1).unwrap(), first.to_string())]);
     let mut raft = NodeConfig::new("growing", id, directory.join(id.to_string()), at, peers);
@@ -30,20 +30,21 @@ async fn start(id: u64, at: SocketAddr, first: SocketAddr, directory: &Path) -> 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_joins_is_used_and_who_leaves_is_not() {
+async fn balancer_follows_members_joining_and_leaving() {
     let directory = tempfile::tempdir().unwrap();
     // `printf play | sha256sum`
     let hash = "aba4cc9b8af82df5d4efaade764d6a77466453f3e4156bb0b4e489710516b1c3";
     std::fs::write(directory.path().join("keys"), format!("o admin sha256:{hash}")).unwrap();
-    let free = [(); 2].map(|()| TcpListener::bind(own_address()).unwrap().local_addr().unwrap());
-    let first = start(1, free[0], free[0], directory.path()).await;
-    until("an id", || first.raft().status().cluster_id.is_some()).await;
+    let free =
+        [(); 2].map(|()| TcpListener::bind(unique_loopback()).unwrap().local_addr().unwrap());
+    let first = start_node(1, free[0], free[0], directory.path()).await;
+    wait_until("an id", || first.raft().status().cluster_id.is_some()).await;
     let config = BalancerConfig {
         probe_interval: Duration::from_millis(50),
         nodes_key: Some(HeaderValue::from_static(KEY.1)),
         ..BalancerConfig::new("127.0.0.1:0".parse().unwrap(), vec![first.http_address().into()])
     };
-    let front = Front::with(config).await;
+    let front = TestBalancer::with_config(config).await;
     let send = async |method, target: &str, body: &str| -> Reply {
         let json = (!body.is_empty()).then_some(("content-type", "application/json"));
         let headers: Vec<_> = json.into_iter().chain([KEY]).collect();
@@ -65,15 +66,15 @@ async fn who_joins_is_used_and_who_leaves_is_not() {
     };
     send("POST", "/add_vote?player=a", "").await;
 
-    let second = start(2, free[1], free[0], directory.path()).await;
+    let second = start_node(2, free[1], free[0], directory.path()).await;
     let member = json!({ "id": 2, "raft": free[1].to_string() }).to_string();
     send("POST", "/v1/cluster/members", &member).await;
-    within("the new node to be used", until_used(&[&first, &second])).await;
+    with_timeout("the new node to be used", until_used(&[&first, &second])).await;
 
     send("DELETE", "/v1/cluster/members/1", "").await;
-    within("the old node to be left out", until_used(&[&second])).await;
-    within("the old node to stop", first.stop()).await.unwrap();
+    with_timeout("the old node to be left out", until_used(&[&second])).await;
+    with_timeout("the old node to stop", first.stop()).await.unwrap();
     let ranking = send("GET", "/player_rankings?player=a", "").await.json();
     assert_eq!(ranking["score"], 1);
-    within("the new node to stop", second.stop()).await.unwrap();
+    with_timeout("the new node to stop", second.stop()).await.unwrap();
 }

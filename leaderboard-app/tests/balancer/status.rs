@@ -6,22 +6,23 @@ use std::time::Duration;
 use serde_json::json;
 use tokio::task::JoinSet;
 
-use crate::fake::{Act, Node, Seen};
-use crate::front::{Front, config};
+use crate::fake::{Action, Node, SeenRequest};
+use crate::harness::{TestBalancer, test_config};
 use crate::worlds::simulate;
 
-fn describe(seen: &Seen) -> Act {
+fn cluster_view_reply(seen: &SeenRequest) -> Action {
     match seen.target.as_str() {
-        "/v1/cluster" => Act::ok(&json!({"node": 1, "role": "leader", "term": 3}).to_string()),
-        other => Act::ok(other),
+        "/v1/cluster" => Action::ok(&json!({"node": 1, "role": "leader", "term": 3}).to_string()),
+        other => Action::ok(other),
     }
 }
 
 #[tokio::test]
-async fn the_overview_gathers_what_every_node_says() {
-    let nodes = [Node::start(describe).await, Node::dead().await, Node::named("no JSON").await];
-    let front = Front::before(&nodes.each_ref()).await;
-    front.until_healthy(&[true, false, true]).await;
+async fn overview_aggregates_all_node_views() {
+    let nodes =
+        [Node::start(cluster_view_reply).await, Node::dead().await, Node::named("no JSON").await];
+    let front = TestBalancer::start(&nodes.each_ref()).await;
+    front.wait_for_health(&[true, false, true]).await;
     let reply = front.get("/lb/cluster").await;
     assert_eq!(reply.header("content-type"), Some("application/json"));
     assert_eq!(reply.header("cache-control"), Some("no-store"));
@@ -45,12 +46,12 @@ async fn the_overview_gathers_what_every_node_says() {
 }
 
 #[test]
-fn an_overview_does_not_wait_for_a_node_that_hangs() {
+fn overview_times_out_on_hung_node() {
     simulate(async {
-        let nodes = [Node::start(|_| Act::Hang).await, Node::start(describe).await];
-        let mut config = config(&nodes.each_ref());
+        let nodes = [Node::start(|_| Action::Hang).await, Node::start(cluster_view_reply).await];
+        let mut config = test_config(&nodes.each_ref());
         config.probe_timeout = Duration::from_millis(200);
-        let front = Front::with(config).await;
+        let front = TestBalancer::with_config(config).await;
         let overview = front.get("/lb/cluster").await.json();
         assert_eq!(overview["nodes"][0]["reachable"], false);
         assert!(overview["nodes"][0]["error"].as_str().unwrap().contains("no answer within"));
@@ -59,25 +60,25 @@ fn an_overview_does_not_wait_for_a_node_that_hangs() {
 }
 
 #[test]
-fn pages_that_poll_at_once_share_one_overview() {
+fn concurrent_polls_share_one_overview() {
     simulate(async {
-        let node = Node::start(describe).await;
-        let front = Arc::new(Front::before(&[&node]).await);
+        let node = Node::start(cluster_view_reply).await;
+        let front = Arc::new(TestBalancer::start(&[&node]).await);
         let mut pages = JoinSet::new();
         for _ in 0..20 {
             let front = Arc::clone(&front);
             pages.spawn(async move { front.get("/lb/cluster").await.status });
         }
         assert_eq!(pages.join_all().await, [200; 20]);
-        let asked = node.seen().len();
+        let asked = node.requests().len();
         assert!(asked < 20, "the node was asked {asked} times");
     });
 }
 
 #[tokio::test]
-async fn status_counts_what_happened() {
-    let nodes = [Node::start(|_| Act::Break).await, Node::named("a").await];
-    let front = Front::before(&nodes.each_ref()).await;
+async fn status_counts_requests_retries_and_failures() {
+    let nodes = [Node::start(|_| Action::Disconnect).await, Node::named("a").await];
+    let front = TestBalancer::start(&nodes.each_ref()).await;
     front.get("/").await;
     let status = front.get("/lb/status").await.json();
     assert_eq!((&status["requests"], &status["in_flight"]), (&json!(1), &json!(0)));
@@ -90,21 +91,21 @@ async fn status_counts_what_happened() {
 }
 
 #[tokio::test]
-async fn what_is_not_there_is_said_as_a_problem() {
+async fn unknown_lb_path_or_method_returns_problem() {
     let node = Node::named("a").await;
-    let front = Front::before(&[&node]).await;
+    let front = TestBalancer::start(&[&node]).await;
     front.get("/lb/nothing").await.assert_problem(404, "unknown_path", "not_applied", "never");
     front.get("/lb/refused").await.assert_problem(404, "unknown_path", "not_applied", "never");
     let reply = front.post("/lb/status", "").await;
     reply.assert_problem(405, "method_not_allowed", "not_applied", "never");
     assert_eq!(reply.header("allow"), Some("GET, HEAD"));
-    assert!(node.seen().is_empty(), "the balancer's own paths are not forwarded");
+    assert!(node.requests().is_empty(), "the balancer's own paths are not forwarded");
 }
 
 #[tokio::test]
-async fn its_own_metrics_do_not_hide_those_of_the_nodes() {
-    let nodes = [Node::start(|_| Act::Break).await, Node::named("of a node").await];
-    let front = Front::before(&nodes.each_ref()).await;
+async fn balancer_metrics_do_not_shadow_node_metrics() {
+    let nodes = [Node::start(|_| Action::Disconnect).await, Node::named("of a node").await];
+    let front = TestBalancer::start(&nodes.each_ref()).await;
     assert_eq!(front.get("/metrics").await.text(), "of a node");
     let reply = front.get("/lb/metrics").await;
     assert_eq!(reply.header("content-type"), Some("text/plain; version=0.0.4; charset=utf-8"));
@@ -117,15 +118,15 @@ async fn its_own_metrics_do_not_hide_those_of_the_nodes() {
 }
 
 #[tokio::test]
-async fn a_request_has_one_id_from_the_client_to_the_node_and_back() {
-    let nodes = [Node::start(|_| Act::Break).await, Node::named("a").await];
-    let front = Front::before(&nodes.each_ref()).await;
+async fn request_id_is_propagated_end_to_end() {
+    let nodes = [Node::start(|_| Action::Disconnect).await, Node::named("a").await];
+    let front = TestBalancer::start(&nodes.each_ref()).await;
     let given = front.request("GET", "/", &[("x-request-id", "mine")], "").await;
     assert_eq!(given.header("x-request-id"), Some("mine"));
     let made = front.get("/").await;
     let made = made.header("x-request-id").expect("it has one");
     for node in &nodes {
-        for (seen, id) in node.seen().iter().zip(["mine", made]) {
+        for (seen, id) in node.requests().iter().zip(["mine", made]) {
             assert_eq!(seen.header("x-request-id"), Some(id));
         }
     }

@@ -8,7 +8,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
 /// Longer than any operation of a test takes.
-const PATIENCE: Duration = Duration::from_secs(20);
+const TEST_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The hidden request, which is valid by itself.
 pub(crate) const HIDDEN: &str =
@@ -23,18 +23,18 @@ const VOTE: &str =
 
 /// The expected handling of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Fate {
+pub(crate) enum ExpectedHandling {
     /// The server refuses the request with this status, reads nothing after it, and closes the
     /// connection.
     Refused(u16),
     /// The hidden request is the body of this one. The connection stays open.
-    Whole,
+    ReadAsBody,
 }
 
 #[derive(Debug)]
-pub(crate) struct Hostile {
+pub(crate) struct SmugglingCase {
     pub(crate) bytes: String,
-    pub(crate) fate: Fate,
+    pub(crate) fate: ExpectedHandling,
 }
 
 /// Headers that make the end or the meaning of the request ambiguous. An empty chunked body
@@ -134,9 +134,9 @@ const HARMLESS: &[&str] = &[
 ];
 
 /// All requests, each with its expected handling.
-pub(crate) fn requests() -> Vec<Hostile> {
-    let refused = |status, bytes| Hostile { bytes, fate: Fate::Refused(status) };
-    let whole = |bytes| Hostile { bytes, fate: Fate::Whole };
+pub(crate) fn smuggling_cases() -> Vec<SmugglingCase> {
+    let refused = |status, bytes| SmugglingCase { bytes, fate: ExpectedHandling::Refused(status) };
+    let whole = |bytes| SmugglingCase { bytes, fate: ExpectedHandling::ReadAsBody };
     let mut all = Vec::new();
     for headers in HEADERS {
         all.push(refused(400, format!("{VOTE}{headers}\r\n\r\n0\r\n\r\n{HIDDEN}")));
@@ -169,7 +169,7 @@ pub(crate) fn requests() -> Vec<Hostile> {
     all
 }
 
-impl Hostile {
+impl SmugglingCase {
     /// Sends the request, then a harmless one. Returns the statuses of all answers.
     pub(crate) async fn send(&self, address: SocketAddr) -> Vec<u16> {
         let mut stream = TcpStream::connect(address).await.unwrap();
@@ -177,7 +177,7 @@ impl Hostile {
         let _ = stream.write_all(self.bytes.as_bytes()).await;
         let _ = stream.write_all(LAST.as_bytes()).await;
         let mut answers = Vec::new();
-        let reading = tokio::time::timeout(PATIENCE, stream.read_to_end(&mut answers)).await;
+        let reading = tokio::time::timeout(TEST_TIMEOUT, stream.read_to_end(&mut answers)).await;
         let closed = reading.unwrap_or_else(|_| panic!("the connection stays open: {self:?}"));
         closed.unwrap_or_else(|error| panic!("{error}: the answer is lost: {self:?}"));
         let answers = String::from_utf8_lossy(&answers);

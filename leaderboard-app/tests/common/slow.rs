@@ -11,7 +11,7 @@ use tokio::net::TcpStream;
 const PAUSE: Duration = Duration::from_millis(10);
 
 /// Longer than any limit in a test.
-const PATIENCE: Duration = Duration::from_secs(20);
+const TEST_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Connects on the network of the simulation, or else by TCP.
 pub(crate) async fn connect(address: SocketAddr) -> std::io::Result<Stream> {
@@ -23,7 +23,7 @@ pub(crate) async fn connect(address: SocketAddr) -> std::io::Result<Stream> {
 
 /// Sends `begin`, then one byte after the other until the server closes the connection. Returns its
 /// answer.
-pub(crate) async fn trickle(address: SocketAddr, begin: &str) -> String {
+pub(crate) async fn send_slowly(address: SocketAddr, begin: &str) -> String {
     let mut stream = connect(address).await.unwrap();
     stream.write_all(begin.as_bytes()).await.unwrap();
     let (mut read, mut write) = tokio::io::split(stream);
@@ -42,7 +42,7 @@ pub(crate) async fn trickle(address: SocketAddr, begin: &str) -> String {
             () = dawdling => {}
         }
     };
-    let ended = tokio::time::timeout(PATIENCE, ended).await;
+    let ended = tokio::time::timeout(TEST_TIMEOUT, ended).await;
     assert!(ended.is_ok(), "it may go on for ever: {begin:?}");
     String::from_utf8_lossy(&answer).into_owned()
 }
@@ -52,7 +52,7 @@ const HALF: &[u8] =
     b"POST /add_vote HTTP/1.1\r\nhost: a\r\nrequest-timeout: 60s\r\ncontent-length: 1\r\n\r\n";
 
 /// Opens connections and leaves them silent, half of them after [`HALF`] a request.
-pub(crate) async fn crowd(address: SocketAddr, count: usize) -> Vec<Stream> {
+pub(crate) async fn open_idle_connections(address: SocketAddr, count: usize) -> Vec<Stream> {
     let mut silent = Vec::new();
     for number in 0..count {
         let mut stream = connect(address).await.unwrap();

@@ -16,7 +16,7 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
 /// A certificate for `localhost` and 127.0.0.1, signed by the certificate authority in `directory`.
-pub(crate) fn certify(directory: &Path) -> CertificateFiles {
+pub(crate) fn issue_certificate(directory: &Path) -> CertificateFiles {
     let args = CertsArgs {
         out: directory.to_owned(),
         cluster: "test".to_owned(),
@@ -31,7 +31,7 @@ pub(crate) fn certify(directory: &Path) -> CertificateFiles {
 
 /// Sends one request to `localhost` at `address`, and returns the whole answer. Trusts only the
 /// certificate authority in `authority`.
-pub(crate) async fn ask(
+pub(crate) async fn https_request(
     address: SocketAddr,
     authority: &Path,
     request: &str,

@@ -7,16 +7,16 @@ use std::process::Output;
 use raft_core::Payload;
 use serde_json::Value;
 
-use crate::making::{
-    HEADERS, append, contents, dump, entry, files, known_log, leaderboard, long_log, name, open,
-    place, run, verify,
+use crate::fixtures::{
+    HEADERS, append, dir_contents, dump, entry, file_name, files_with_prefix, leaderboard_command,
+    open_log, run, temp_log_dir, verify, write_known_log, write_long_log,
 };
 
 #[test]
-fn known_records_are_shown_line_by_line() {
-    let (_parent, dir) = place();
-    known_log(&dir, &[1, 2, 3]);
-    let before = contents(&dir);
+fn dump_prints_one_line_per_record() {
+    let (_parent, dir) = temp_log_dir();
+    write_known_log(&dir, &[1, 2, 3]);
+    let before = dir_contents(&dir);
     let told = dump(&dir);
     assert_eq!((told.code, told.err.as_str()), (Some(0), ""));
     let mut lines = told.out.lines();
@@ -43,25 +43,25 @@ fn known_records_are_shown_line_by_line() {
             "   10848  4@2        2024-11-27T08:07:05.004Z  members {n1 n2 n3 n4}",
         ]
     );
-    assert_eq!(contents(&dir), before);
+    assert_eq!(dir_contents(&dir), before);
 }
 
 #[test]
-fn segments_and_ranges_are_shown_alone() {
-    let (_parent, dir) = place();
-    long_log(&dir);
+fn dump_filters_by_segments_and_index_range() {
+    let (_parent, dir) = temp_log_dir();
+    write_long_log(&dir);
     let whole = dump(&dir);
     assert_eq!(whole.code, Some(0));
-    let segments = files(&dir, "segment-");
+    let segments = files_with_prefix(&dir, "segment-");
     assert!(segments.len() >= 3, "{segments:?}");
-    whole.has("sealed next=2");
-    whole.has("compacted=30@1");
-    whole.has("snapshot=30@1/100000  members {n1 n2 n3}  digest");
+    whole.assert_contains("sealed next=2");
+    whole.assert_contains("compacted=30@1");
+    whole.assert_contains("snapshot=30@1/100000  members {n1 n2 n3}  digest");
 
     let heads = run(&["log", "dump", "--segments"], &dir);
     assert_eq!(heads.code, Some(0));
     for segment in &segments {
-        assert_eq!(heads.out.matches(name(segment)).count(), 1, "{}", heads.out);
+        assert_eq!(heads.out.matches(file_name(segment)).count(), 1, "{}", heads.out);
     }
     assert!(!heads.out.contains("add_vote"), "{}", heads.out);
 
@@ -76,9 +76,9 @@ fn segments_and_ranges_are_shown_alone() {
 }
 
 #[test]
-fn every_line_for_programs_is_an_object_with_a_type() {
-    let (_parent, dir) = place();
-    known_log(&dir, &[1, 2, 3]);
+fn json_dump_lines_are_typed_objects() {
+    let (_parent, dir) = temp_log_dir();
+    write_known_log(&dir, &[1, 2, 3]);
     let told = run(&["log", "dump", "-o", "json"], &dir);
     assert_eq!(told.code, Some(0));
     let lines: Vec<Value> =
@@ -123,9 +123,9 @@ fn every_line_for_programs_is_an_object_with_a_type() {
 }
 
 #[test]
-fn names_and_contents_do_not_reach_the_terminal_as_commands() {
-    let (_parent, dir) = place();
-    known_log(&dir, &[1, 2, 3]);
+fn control_characters_in_names_and_contents_are_escaped() {
+    let (_parent, dir) = temp_log_dir();
+    write_known_log(&dir, &[1, 2, 3]);
     fs::write(dir.join("evil\u{1b}[31m\nname"), "").unwrap();
     fs::write(dir.join("segment-\u{1b}]0;title\u{7}"), "").unwrap();
     for told in [dump(&dir), verify(&dir)] {
@@ -134,13 +134,13 @@ fn names_and_contents_do_not_reach_the_terminal_as_commands() {
     }
     let told = verify(&dir);
     assert_eq!(told.code, Some(3), "a segment of no such name");
-    told.has("evil\\u{1b}[31m\\nname");
+    told.assert_contains("evil\\u{1b}[31m\\nname");
 }
 
 #[test]
-fn whoever_has_seen_enough_may_close_the_pipe() {
-    let (_parent, dir) = place();
-    let mut log = open(&dir, &[1, 2, 3]);
+fn dump_tolerates_closed_pipe() {
+    let (_parent, dir) = temp_log_dir();
+    let mut log = open_log(&dir, &[1, 2, 3]);
     append(&mut log, Some(1), None, vec![entry(1, 1, Payload::Noop)]);
     for first in (2..20_000).step_by(500) {
         let entries = (first..first + 500).map(|index| entry(index, 1, Payload::Noop));
@@ -148,7 +148,7 @@ fn whoever_has_seen_enough_may_close_the_pipe() {
     }
     log.close().unwrap();
     for output in ["text", "json"] {
-        let mut child = leaderboard(&["log", "dump", "-o", output], &dir).spawn().unwrap();
+        let mut child = leaderboard_command(&["log", "dump", "-o", output], &dir).spawn().unwrap();
         let mut stdout = BufReader::new(child.stdout.take().unwrap());
         let mut line = String::new();
         stdout.read_line(&mut line).unwrap();

@@ -2,19 +2,19 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking, its helpers too")]
 
 mod dump;
-mod making;
+mod fixtures;
 mod verify;
 
 use std::fs;
 
-use making::{
-    add_vote, append, contents, dump, entry, files, known_log, long_log, name, open, place, run,
-    verdict, verify,
+use fixtures::{
+    add_vote, append, dir_contents, dump, entry, file_name, files_with_prefix, open_log, run,
+    temp_log_dir, verify, verify_json, write_known_log, write_long_log,
 };
 
 #[test]
-fn what_is_no_log_is_exit_code_1_and_stays_as_it_is() {
-    let (parent, dir) = place();
+fn non_log_path_exits_1_and_is_unchanged() {
+    let (parent, dir) = temp_log_dir();
     let missing = parent.path().join("missing");
     let file = parent.path().join("file");
     fs::write(&file, "hello").unwrap();
@@ -32,17 +32,17 @@ fn what_is_no_log_is_exit_code_1_and_stays_as_it_is() {
             assert!(told.err.contains(reason), "{}", told.err);
             assert!(told.err.contains(path.to_str().unwrap()), "{}", told.err);
         }
-        assert_eq!(verdict(path)["verdict"], "no_log");
+        assert_eq!(verify_json(path)["verdict"], "no_log");
     }
-    assert!(!missing.exists() && files(&dir, "").is_empty());
-    assert_eq!(files(&foreign, "").len(), 1);
+    assert!(!missing.exists() && files_with_prefix(&dir, "").is_empty());
+    assert_eq!(files_with_prefix(&foreign, "").len(), 1);
 }
 
 /// Even if it was never committed, and without the other nodes.
 #[test]
-fn all_that_a_stopped_node_has_can_be_saved() {
-    let (parent, dir) = place();
-    let mut log = open(&dir, &[1, 2, 3]);
+fn backup_from_data_dir_includes_uncommitted_entries() {
+    let (parent, dir) = temp_log_dir();
+    let mut log = open_log(&dir, &[1, 2, 3]);
     let entries = (1..=3).map(|index| entry(index, 1, add_vote("alice", 10, None)));
     append(&mut log, Some(1), None, entries.collect());
     let file = parent.path().join("rescue.backup");
@@ -50,11 +50,11 @@ fn all_that_a_stopped_node_has_can_be_saved() {
     let told = run(&words, &dir);
     assert_eq!(told.code, Some(3), "a node runs on it: {}", told.err);
     log.close().unwrap();
-    let before = contents(&dir);
+    let before = dir_contents(&dir);
     let told = run(&words, &dir);
     assert_eq!(told.code, Some(0), "{}", told.err);
-    told.has("whole; cluster \"test board\" as of entry 3, boards: 1, scores: 1");
-    assert_eq!(contents(&dir), before);
+    told.assert_contains("whole; cluster \"test board\" as of entry 3, boards: 1, scores: 1");
+    assert_eq!(dir_contents(&dir), before);
     let again = run(&words, &dir);
     assert!(again.code == Some(1) && again.err.contains("already exists"), "{}", again.err);
     let told = run(&["backup", "save", "other.backup", "--data-dir"], parent.path());
@@ -62,39 +62,39 @@ fn all_that_a_stopped_node_has_can_be_saved() {
 }
 
 #[test]
-fn a_directory_in_use_is_refused_and_one_that_is_looked_at_is_in_use() {
-    let (_parent, dir) = place();
-    let log = open(&dir, &[1, 2, 3]);
+fn directory_in_use_is_rejected_until_closed() {
+    let (_parent, dir) = temp_log_dir();
+    let log = open_log(&dir, &[1, 2, 3]);
     for told in [dump(&dir), verify(&dir)] {
         assert_eq!((told.code, told.out.as_str()), (Some(3), ""), "{}", told.err);
         assert!(told.err.contains("is in use: a node runs on it"), "{}", told.err);
     }
-    assert_eq!(verdict(&dir)["verdict"], "in_use");
+    assert_eq!(verify_json(&dir)["verdict"], "in_use");
     log.close().unwrap();
     assert_eq!(verify(&dir).code, Some(0));
 }
 
 #[test]
-fn what_cannot_be_read_is_exit_code_4() {
-    let (_parent, dir) = place();
-    long_log(&dir);
-    let segment = &files(&dir, "segment-")[0];
+fn unreadable_segment_exits_4() {
+    let (_parent, dir) = temp_log_dir();
+    write_long_log(&dir);
+    let segment = &files_with_prefix(&dir, "segment-")[0];
     fs::remove_file(segment).unwrap();
     // A directory in place of the file cannot be read, not even by root.
     fs::create_dir(segment).unwrap();
     let told = verify(&dir);
     assert_eq!(told.code, Some(4), "{}{}", told.out, told.err);
-    told.has(&format!("{}  unreadable", name(segment)));
-    told.has("verdict not all of it can be read");
-    told.has("sealed");
-    assert_eq!(verdict(&dir)["verdict"], "unreadable");
+    told.assert_contains(&format!("{}  unreadable", file_name(segment)));
+    told.assert_contains("verdict not all of it can be read");
+    told.assert_contains("sealed");
+    assert_eq!(verify_json(&dir)["verdict"], "unreadable");
     assert_eq!(dump(&dir).code, Some(4));
 }
 
 #[test]
-fn bad_usage_is_exit_code_2_and_help_has_examples() {
-    let (_parent, dir) = place();
-    known_log(&dir, &[1, 2, 3]);
+fn bad_usage_exits_2_and_help_has_examples() {
+    let (_parent, dir) = temp_log_dir();
+    write_known_log(&dir, &[1, 2, 3]);
     for words in [
         &["log", "dump", "--from", "3", "--to", "2"][..],
         &["log", "dump", "--from", "x"],
@@ -107,9 +107,9 @@ fn bad_usage_is_exit_code_2_and_help_has_examples() {
     for words in [["log", "dump", "--help"], ["log", "verify", "--help"]] {
         let told = run(&words, &dir);
         assert_eq!(told.code, Some(0));
-        told.has("Examples:");
-        told.has("Exit codes: 0");
-        told.has("Stop the node first");
+        told.assert_contains("Examples:");
+        told.assert_contains("Exit codes: 0");
+        told.assert_contains("Stop the node first");
         let widest = told.out.lines().map(|line| line.chars().count()).max();
         assert!(widest <= Some(105), "{widest:?}");
     }

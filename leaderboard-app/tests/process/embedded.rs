@@ -7,7 +7,7 @@ async fn run(line: &str) -> Embedded {
 }
 
 #[tokio::test]
-async fn embedded_commands_with_a_node_return_their_output() {
+async fn embedded_commands_return_output() {
     let dir = tempfile::tempdir().unwrap();
     let http = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
     let node = format!(
@@ -32,7 +32,7 @@ async fn embedded_commands_with_a_node_return_their_output() {
 }
 
 #[tokio::test]
-async fn embedded_command_that_fails_returns_exit_code_and_message() {
+async fn failed_embedded_command_returns_exit_code_and_message() {
     for (line, exit_code, told) in [
         ("fly", 2, "fly"),
         ("completions bash", 2, "a process of its own"),

@@ -2,26 +2,26 @@
 //! files.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking, its helpers too")]
 
-mod alone;
+mod admin;
+mod closed_output;
+mod data_dir;
 mod embedded;
-mod files;
-mod operate;
-mod private;
+mod import_export;
 mod running;
 mod scores;
+mod single_node;
 mod starting;
 mod tls;
-mod unheard;
 
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use running::{Running, leaderboard, node, request, run, wait_until_ready};
+use running::{ChildProcess, leaderboard, node_command, request, run, wait_until_ready};
 
 #[test]
-fn bad_usage_is_exit_code_2_and_says_what_to_do() {
+fn usage_error_exits_2_with_advice() {
     let directory = tempfile::tempdir().unwrap();
     let data = directory.path().to_str().unwrap();
     for (words, told) in [
@@ -54,7 +54,7 @@ fn bad_usage_is_exit_code_2_and_says_what_to_do() {
         assert_eq!(code, Some(2), "{words:?}: {stderr}");
         assert!(stderr.contains(told), "{words:?}: {stderr}");
     }
-    let mut hasty = node(directory.path());
+    let mut hasty = node_command(directory.path());
     hasty.args(["--election-timeout", "60ms", "--heartbeat-interval", "50ms"]);
     let (code, stderr) = run(hasty);
     assert_eq!(code, Some(2), "{stderr}");
@@ -67,7 +67,7 @@ fn bad_usage_is_exit_code_2_and_says_what_to_do() {
 
 /// A node that is its whole cluster, with the certificate of node `certified`.
 fn tls_node(directory: &Path, certified: u64) -> Command {
-    let mut command = node(&directory.join("data"));
+    let mut command = node_command(&directory.join("data"));
     let file = |name: String| directory.join("certs").join(name);
     command.arg("--tls-ca").arg(file("ca.pem".into()));
     command.arg("--tls-cert").arg(file(format!("n{certified}.pem")));
@@ -77,7 +77,7 @@ fn tls_node(directory: &Path, certified: u64) -> Command {
 }
 
 #[test]
-fn certificates_are_made_once_and_a_node_starts_with_its_own() {
+fn certs_are_not_overwritten_and_node_needs_own_cert() {
     let directory = tempfile::tempdir().unwrap();
     let out = directory.path().join("certs").to_str().unwrap().to_owned();
     let certs = |nodes| leaderboard(&["certs", "--out", &out, "--nodes", nodes]);
@@ -89,7 +89,7 @@ fn certificates_are_made_once_and_a_node_starts_with_its_own() {
     assert_eq!(code, Some(1), "{stderr}");
     assert!(stderr.contains("n2.pem already exists"), "{stderr}");
 
-    let mut running = Running::start(tls_node(directory.path(), 1));
+    let mut running = ChildProcess::start(tls_node(directory.path(), 1));
     let address = running.http_address();
     wait_until_ready(&address);
     let metrics = request(&address, "GET /metrics");
@@ -103,7 +103,7 @@ fn certificates_are_made_once_and_a_node_starts_with_its_own() {
 }
 
 #[test]
-fn a_node_without_tls_that_others_can_reach_must_be_asked_for() {
+fn public_raft_port_requires_tls_or_insecure_flag() {
     let directory = tempfile::tempdir().unwrap();
     let open = |more: &[&str]| {
         let mut command = leaderboard(&["node", "--id", "1", "--http", "127.0.0.1:0"]);
@@ -117,14 +117,14 @@ fn a_node_without_tls_that_others_can_reach_must_be_asked_for() {
     let (code, stderr) = run(open(&["--tls-cert", "n1.pem"]));
     assert_eq!(code, Some(2), "{stderr}");
     assert!(stderr.contains("--tls-ca and --tls-key"), "{stderr}");
-    let mut running = Running::start(open(&["--insecure-peers"]));
-    running.log_line("no TLS between nodes");
+    let mut running = ChildProcess::start(open(&["--insecure-peers"]));
+    running.wait_for_log("no TLS between nodes");
     running.signal("TERM");
     assert_eq!(running.exit_code(), Some(0));
 }
 
 #[test]
-fn others_are_let_in_with_a_key_or_if_that_is_asked_for() {
+fn public_http_port_requires_api_keys_or_opt_out() {
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("keys");
     let mut keys = Vec::new();
@@ -157,7 +157,7 @@ fn others_are_let_in_with_a_key_or_if_that_is_asked_for() {
     let (code, stderr) = run(open(&["--api-keys", "/no/such/file"]));
     assert_eq!((code, stderr.contains("/no/such/file")), (Some(1), true), "{stderr}");
 
-    let mut running = Running::start(open(&["--api-keys", file]));
+    let mut running = ChildProcess::start(open(&["--api-keys", file]));
     let address = running.http_address().replace("0.0.0.0", "127.0.0.1");
     wait_until_ready(&address);
     let operate = |words: &[&str], key: Option<&str>| {
@@ -179,7 +179,7 @@ fn others_are_let_in_with_a_key_or_if_that_is_asked_for() {
 }
 
 #[test]
-fn a_taken_port_is_exit_code_1_and_named() {
+fn port_in_use_exits_1_and_names_address() {
     let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let address = taken.local_addr().unwrap().to_string();
     let directory = tempfile::tempdir().unwrap();
@@ -194,10 +194,10 @@ fn a_taken_port_is_exit_code_1_and_named() {
 }
 
 #[test]
-fn a_signal_stops_the_node_with_exit_code_0_and_the_scores_stay() {
+fn shutdown_signal_exits_0_and_keeps_scores() {
     let directory = tempfile::tempdir().unwrap();
     for (round, signal) in (1..).zip(["TERM", "INT", "TERM"]) {
-        let mut running = Running::start(node(directory.path()));
+        let mut running = ChildProcess::start(node_command(directory.path()));
         let address = running.http_address();
         assert!(request(&address, "GET /livez").starts_with("HTTP/1.1 200"));
         wait_until_ready(&address);
@@ -209,10 +209,10 @@ fn a_signal_stops_the_node_with_exit_code_0_and_the_scores_stay() {
 }
 
 #[test]
-fn an_acknowledged_score_survives_sigkill() {
+fn acknowledged_score_survives_sigkill() {
     let directory = tempfile::tempdir().unwrap();
     for round in 1..=3 {
-        let mut running = Running::start(node(directory.path()));
+        let mut running = ChildProcess::start(node_command(directory.path()));
         let address = running.http_address();
         wait_until_ready(&address);
         let answer = request(&address, "POST /add_vote?player=a");
@@ -223,17 +223,17 @@ fn an_acknowledged_score_survives_sigkill() {
 }
 
 #[test]
-fn a_directory_of_another_cluster_or_node_or_in_use_is_exit_code_3() {
+fn foreign_or_locked_data_dir_exits_3() {
     let directory = tempfile::tempdir().unwrap();
-    let mut running = Running::start(node(directory.path()));
+    let mut running = ChildProcess::start(node_command(directory.path()));
     running.http_address();
-    let (code, stderr) = run(node(directory.path()));
+    let (code, stderr) = run(node_command(directory.path()));
     assert_eq!(code, Some(3), "in use: {stderr}");
     assert!(stderr.contains("leaderboard: "), "{stderr}");
     running.signal("TERM");
     assert_eq!(running.exit_code(), Some(0));
 
-    let mut other = node(directory.path());
+    let mut other = node_command(directory.path());
     other.args(["--cluster", "other"]);
     let (code, stderr) = run(other);
     assert_eq!(code, Some(3), "another cluster: {stderr}");
@@ -242,8 +242,8 @@ fn a_directory_of_another_cluster_or_node_or_in_use_is_exit_code_3() {
     let mut other = leaderboard(&["node", "--id", "1", "--http", "127.0.0.1:0", "--raft"]);
     other.args(["127.0.0.1:0", "--peers", "1=127.0.0.1:1,2=127.0.0.1:2", "--data-dir"]);
     other.arg(directory.path());
-    let mut running = Running::start(other);
-    running.log_line("the members are {n1}, as the log says; the configured peers are n1 n2");
+    let mut running = ChildProcess::start(other);
+    running.wait_for_log("the members are {n1}, as the log says; the configured peers are n1 n2");
     wait_until_ready(&running.http_address());
     running.signal("TERM");
     assert_eq!(running.exit_code(), Some(0));
@@ -258,7 +258,7 @@ fn a_directory_of_another_cluster_or_node_or_in_use_is_exit_code_3() {
 }
 
 #[test]
-fn options_come_from_flags_then_environment_then_file() {
+fn option_precedence_is_flag_then_env_then_file() {
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("leaderboard.toml");
     let text = "[node]\nid = 1\nhttp = '127.0.0.1:0'\nraft = '127.0.0.1:0'\n\
@@ -274,7 +274,7 @@ fn options_come_from_flags_then_environment_then_file() {
         if let Some(name) = flag {
             command.args(["--cluster", name]);
         }
-        let mut running = Running::start(command);
+        let mut running = ChildProcess::start(command);
         let address = running.http_address();
         request(&address, "GET /v1/cluster")
     };
@@ -285,12 +285,12 @@ fn options_come_from_flags_then_environment_then_file() {
 }
 
 #[test]
-fn the_end_of_standard_input_stops_it_if_asked() {
+fn exit_with_stdin_stops_node_at_eof() {
     let directory = tempfile::tempdir().unwrap();
     for yes in ["true", "1", "yes", "on"] {
-        let mut command = node(directory.path());
+        let mut command = node_command(directory.path());
         command.env("LEADERBOARD_EXIT_WITH_STDIN", yes).stdin(Stdio::piped());
-        let mut running = Running::start(command);
+        let mut running = ChildProcess::start(command);
         running.http_address();
         drop(running.child.stdin.take());
         assert_eq!(running.exit_code(), Some(0));
@@ -298,25 +298,25 @@ fn the_end_of_standard_input_stops_it_if_asked() {
 }
 
 #[test]
-fn an_empty_variable_is_unset() {
+fn empty_env_variable_counts_as_unset() {
     let directory = tempfile::tempdir().unwrap();
-    let mut command = node(directory.path());
+    let mut command = node_command(directory.path());
     for option in ["LOG", "LOG_FORMAT", "CONFIG", "API_KEYS", "JOIN", "RATE_LIMIT", "HTTP_PEERS"] {
         command.env(format!("LEADERBOARD_{option}"), "");
     }
-    let mut running = Running::start(command);
+    let mut running = ChildProcess::start(command);
     wait_until_ready(&running.http_address());
 }
 
 #[test]
-fn a_message_names_the_variable_that_it_is_about() {
+fn option_error_names_env_variable() {
     let directory = tempfile::tempdir().unwrap();
     for (variable, value, told) in [
         ("LEADERBOARD_JOIN", "maybe", "for '--join'"),
         ("LEADERBOARD_API_KEYS", "/no/such/file", "/no/such/file"),
         ("LEADERBOARD_TLS_CERT", "n1.pem", "needs --tls-ca"),
     ] {
-        let mut command = node(directory.path());
+        let mut command = node_command(directory.path());
         command.env(variable, value);
         let (code, stderr) = run(command);
         assert_ne!(code, Some(0), "{variable}");
@@ -336,14 +336,14 @@ fn with_file_size_limit(command: &Command, kib: Option<u32>) -> Command {
 }
 
 #[test]
-fn node_with_few_descriptors_and_many_clients_takes_a_snapshot() {
+fn snapshot_succeeds_with_low_fd_limit_and_many_clients() {
     let directory = tempfile::tempdir().unwrap();
-    let (command, mut shell) = (node(directory.path()), Command::new("sh"));
+    let (command, mut shell) = (node_command(directory.path()), Command::new("sh"));
     shell.args(["-c", "ulimit -n 128; exec \"$0\" \"$@\""]);
     shell.arg(command.get_program()).args(command.get_args());
     shell.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
-    let mut running = Running::start(shell);
-    running.log_line("lowering --connections-max to 64");
+    let mut running = ChildProcess::start(shell);
+    running.wait_for_log("lowering --connections-max to 64");
     let address = running.http_address();
     wait_until_ready(&address);
     let _idle: Vec<_> = (0..128).map(|_| std::net::TcpStream::connect(&address).unwrap()).collect();
@@ -354,21 +354,22 @@ fn node_with_few_descriptors_and_many_clients_takes_a_snapshot() {
 }
 
 #[test]
-fn a_disk_that_takes_no_log_is_exit_code_4() {
+fn disk_failure_at_startup_exits_4() {
     let directory = tempfile::tempdir().unwrap();
-    let (code, stderr) = run(with_file_size_limit(&node(directory.path()), Some(64)));
+    let (code, stderr) = run(with_file_size_limit(&node_command(directory.path()), Some(64)));
     assert_eq!(code, Some(4), "{stderr}");
 }
 
 #[test]
-fn a_disk_that_fails_later_ends_the_node_with_exit_code_4() {
+fn disk_failure_at_runtime_exits_4() {
     if Command::new("prlimit").arg("--version").output().is_err() {
         assert!(std::env::var_os("LEADERBOARD_NO_SKIP").is_none(), "there is no `prlimit`");
         println!("skipped: there is no `prlimit` to make the disk fail with");
         return;
     }
     let directory = tempfile::tempdir().unwrap();
-    let mut running = Running::start(with_file_size_limit(&node(directory.path()), None));
+    let mut running =
+        ChildProcess::start(with_file_size_limit(&node_command(directory.path()), None));
     let address = running.http_address();
     wait_until_ready(&address);
     assert!(request(&address, "POST /add_vote?player=a").contains(r#""score":1,"#));
@@ -383,10 +384,10 @@ fn a_disk_that_fails_later_ends_the_node_with_exit_code_4() {
     let mut answer = String::new();
     let _ = stream.read_to_string(&mut answer);
     assert!(!answer.starts_with("HTTP/1.1 200"), "{answer}");
-    running.log_line("leaderboard: ");
+    running.wait_for_log("leaderboard: ");
 
     // The acknowledged vote is there again after a restart with a working disk.
-    let mut running = Running::start(node(directory.path()));
+    let mut running = ChildProcess::start(node_command(directory.path()));
     let address = running.http_address();
     wait_until_ready(&address);
     let answer = request(&address, "GET /player_rankings?player=a");

@@ -7,7 +7,7 @@ use std::process::{Child, Command, Output, Stdio};
 use std::time::{Duration, Instant};
 
 /// How long a test waits before it fails.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
+pub(crate) const TEST_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(crate) fn leaderboard(words: &[&str]) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_leaderboard"));
@@ -22,7 +22,7 @@ pub(crate) fn leaderboard(words: &[&str]) -> Command {
 }
 
 /// A cluster of one node, with its data in `directory`.
-pub(crate) fn node(directory: &Path) -> Command {
+pub(crate) fn node_command(directory: &Path) -> Command {
     let mut command = leaderboard(&["node", "--id", "1", "--http", "127.0.0.1:0"]);
     command.args(["--raft", "127.0.0.1:0", "--peers", "1=127.0.0.1:1", "--data-dir"]);
     command.arg(directory);
@@ -30,12 +30,12 @@ pub(crate) fn node(directory: &Path) -> Command {
 }
 
 /// A child process that is killed if its test fails.
-pub(crate) struct Running {
+pub(crate) struct ChildProcess {
     pub(crate) child: Child,
     stderr: BufReader<Box<dyn Read + Send>>,
 }
 
-impl Running {
+impl ChildProcess {
     pub(crate) fn start(mut command: Command) -> Self {
         let mut child = command.spawn().unwrap();
         let stderr = child.stderr.take().unwrap();
@@ -43,14 +43,14 @@ impl Running {
     }
 
     /// A child process whose log this does not read.
-    pub(crate) fn unheard(mut command: Command) -> Self {
+    pub(crate) fn start_without_log(mut command: Command) -> Self {
         let child = command.spawn().unwrap();
         Self { child, stderr: BufReader::new(Box::new(std::io::empty())) }
     }
 
     /// Reads the log up to a line with this text, and returns that line. Fails if the child ends
     /// first. If the child hangs, the test runner ends the test.
-    pub(crate) fn log_line(&mut self, text: &str) -> String {
+    pub(crate) fn wait_for_log(&mut self, text: &str) -> String {
         let mut seen = String::new();
         loop {
             let mut line = String::new();
@@ -71,7 +71,7 @@ impl Running {
 
     /// Reads the HTTP address of the node from its log.
     pub(crate) fn http_address(&mut self) -> String {
-        let line = self.log_line("the node answers HTTP");
+        let line = self.wait_for_log("the node answers HTTP");
         let address = line.split("address").nth(1).unwrap();
         let digits = |c: char| !(c.is_ascii_digit() || c == '.' || c == ':');
         address.trim_matches(digits).trim_start_matches(['=', ':', '"']).to_owned()
@@ -83,7 +83,7 @@ impl Running {
     }
 
     pub(crate) fn exit_code(&mut self) -> Option<i32> {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TEST_TIMEOUT;
         loop {
             if let Some(status) = self.child.try_wait().unwrap() {
                 return status.code();
@@ -94,7 +94,7 @@ impl Running {
     }
 }
 
-impl Drop for Running {
+impl Drop for ChildProcess {
     fn drop(&mut self) {
         let _ = self.child.kill();
         let _ = self.child.wait();
@@ -104,7 +104,7 @@ impl Drop for Running {
 /// Sends one request, and returns the whole answer.
 pub(crate) fn request(address: &str, head: &str) -> String {
     let mut stream = TcpStream::connect(address).unwrap();
-    stream.set_read_timeout(Some(PATIENCE)).unwrap();
+    stream.set_read_timeout(Some(TEST_TIMEOUT)).unwrap();
     write!(stream, "{head} HTTP/1.1\r\nhost: a\r\nconnection: close\r\ncontent-length: 0\r\n\r\n")
         .unwrap();
     let mut answer = String::new();
@@ -113,7 +113,7 @@ pub(crate) fn request(address: &str, head: &str) -> String {
 }
 
 pub(crate) fn wait_until_ready(address: &str) {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TEST_TIMEOUT;
     while !request(address, "GET /readyz").starts_with("HTTP/1.1 200") {
         assert!(Instant::now() < deadline, "the node does not become ready");
         std::thread::sleep(Duration::from_millis(10));

@@ -6,43 +6,43 @@ use std::path::Path;
 
 use serde_json::Value;
 
-use crate::operate::{alone, operate, succeed};
-use crate::running::{Running, leaderboard, node, wait_until_ready};
+use crate::admin::{run_cli, run_cli_ok, start_single_node};
+use crate::running::{ChildProcess, leaderboard, node_command, wait_until_ready};
 
 #[test]
-fn scores_are_submitted_and_seen() {
+fn submitted_scores_appear_in_top_and_rank() {
     let data = tempfile::tempdir().unwrap();
-    let (_node, at) = alone(data.path());
-    assert_eq!(succeed("submit default alice 10", &at), "alice has 10, rank 1 of 1\n");
-    assert_eq!(succeed("submit default bob -3", &at), "bob has -3, rank 2 of 2\n");
-    assert_eq!(succeed("submit default alice 5", &at), "alice has 15, rank 1 of 2\n");
-    assert_eq!(succeed("submit default alice -1", &at), "alice has 14, rank 1 of 2\n");
-    assert_eq!(succeed("submit default alice 1", &at), "alice has 15, rank 1 of 2\n");
+    let (_node, at) = start_single_node(data.path());
+    assert_eq!(run_cli_ok("submit default alice 10", &at), "alice has 10, rank 1 of 1\n");
+    assert_eq!(run_cli_ok("submit default bob -3", &at), "bob has -3, rank 2 of 2\n");
+    assert_eq!(run_cli_ok("submit default alice 5", &at), "alice has 15, rank 1 of 2\n");
+    assert_eq!(run_cli_ok("submit default alice -1", &at), "alice has 14, rank 1 of 2\n");
+    assert_eq!(run_cli_ok("submit default alice 1", &at), "alice has 15, rank 1 of 2\n");
     assert_eq!(
-        succeed("top default", &at),
+        run_cli_ok("top default", &at),
         "RANK  SCORE  PLAYER\n1        15  alice\n2        -3  bob\n"
     );
-    assert!(succeed("rank default bob", &at).starts_with("bob has -3, rank 2 of 2, "));
-    assert!(succeed("rank default bob --around 1", &at).contains("bob ◀"));
+    assert!(run_cli_ok("rank default bob", &at).starts_with("bob has -3, rank 2 of 2, "));
+    assert!(run_cli_ok("rank default bob --around 1", &at).contains("bob ◀"));
     let keyed = "submit default bob 1 --idempotency-key once -o json";
-    let receipt = succeed(keyed, &at);
-    assert_eq!(succeed(keyed, &at), receipt, "it counts once");
+    let receipt = run_cli_ok(keyed, &at);
+    assert_eq!(run_cli_ok(keyed, &at), receipt, "it counts once");
     let receipt: Value = serde_json::from_str(&receipt).unwrap();
     assert_eq!((&receipt["score"], &receipt["rank"]), (&Value::from(-2), &Value::from(2)));
 
-    assert_eq!(succeed("boards set race --order asc --windows day", &at), "race is there\n");
-    assert_eq!(succeed("boards set race --capacity 9", &at), "race is changed\n");
-    succeed("submit race bob 7", &at);
-    assert_eq!(succeed("submit race bob 8", &at), "bob stays at 7, rank 1 of 1\n");
-    let boards = succeed("boards list", &at);
+    assert_eq!(run_cli_ok("boards set race --order asc --windows day", &at), "race is there\n");
+    assert_eq!(run_cli_ok("boards set race --capacity 9", &at), "race is changed\n");
+    run_cli_ok("submit race bob 7", &at);
+    assert_eq!(run_cli_ok("submit race bob 8", &at), "bob stays at 7, rank 1 of 1\n");
+    let boards = run_cli_ok("boards list", &at);
     assert!(
         boards.contains("race     1        best      asc    ordinal  9         day"),
         "{boards}"
     );
-    assert!(succeed("top race --season day", &at).contains("bob"));
-    let seasons = succeed("boards seasons race", &at);
+    assert!(run_cli_ok("top race --season day", &at).contains("bob"));
+    let seasons = run_cli_ok("boards seasons race", &at);
     assert!(seasons.starts_with("SEASON") && seasons.contains("  1        open   "), "{seasons}");
-    assert_eq!(succeed("boards delete race", &at), "race is deleted\n");
+    assert_eq!(run_cli_ok("boards delete race", &at), "race is deleted\n");
 
     for (words, code, told) in [
         ("boards set race --order up", 1, "order"),
@@ -56,32 +56,32 @@ fn scores_are_submitted_and_seen() {
         ("top default --season day", 1, "no such season"),
         ("rank default eve", 1, "eve"),
     ] {
-        let (found, stdout, stderr) = operate(words, std::slice::from_ref(&at));
+        let (found, stdout, stderr) = run_cli(words, std::slice::from_ref(&at));
         assert_eq!(found, Some(code), "{words}: {stdout}{stderr}");
         assert!(stderr.contains(told), "{words}: {stderr}");
     }
 }
 
 #[test]
-fn a_board_is_followed_until_ctrl_c_while_its_node_restarts() {
+fn watch_survives_node_restart_until_sigint() {
     let data = tempfile::tempdir().unwrap();
-    let (mut running, at) = alone(data.path());
-    succeed("submit default alice 10", &at);
-    let mut watch = Running::start(leaderboard(&["watch", "default", "--endpoints", &at]));
+    let (mut running, at) = start_single_node(data.path());
+    run_cli_ok("submit default alice 10", &at);
+    let mut watch = ChildProcess::start(leaderboard(&["watch", "default", "--endpoints", &at]));
     let mut lines = BufReader::new(watch.child.stdout.take().unwrap()).lines();
     let mut next = || lines.next().unwrap().unwrap();
     assert_eq!(next(), "1\t10\talice");
-    succeed("submit default bob 20", &at);
+    run_cli_ok("submit default bob 20", &at);
     assert_eq!(next(), "1\t20\tbob");
 
     running.signal("TERM");
     assert_eq!(running.exit_code(), Some(0));
     let mut again = leaderboard(&["node", "--id", "1", "--http", &at, "--raft", "127.0.0.1:0"]);
     again.args(["--peers", "1=127.0.0.1:1", "--data-dir"]).arg(data.path());
-    let mut again = Running::start(again);
+    let mut again = ChildProcess::start(again);
     assert_eq!(again.http_address(), at);
     wait_until_ready(&at);
-    succeed("submit default eve 15", &at);
+    run_cli_ok("submit default eve 15", &at);
     // The command may show the whole board again after the restart, or only the change.
     assert!(std::iter::repeat_with(next).take(5).any(|line| line == "2\t15\teve"));
     watch.signal("INT");
@@ -89,30 +89,30 @@ fn a_board_is_followed_until_ctrl_c_while_its_node_restarts() {
 }
 
 #[test]
-fn a_cluster_is_measured_and_nothing_stays() {
+fn bench_reports_results_and_deletes_its_board() {
     let data = tempfile::tempdir().unwrap();
-    let (_node, at) = alone(data.path());
-    let said = succeed("bench --seconds 1 --connections 4 --reads 20 -o json", &at);
+    let (_node, at) = start_single_node(data.path());
+    let said = run_cli_ok("bench --seconds 1 --connections 4 --reads 20 -o json", &at);
     let said: Value = serde_json::from_str(&said).unwrap();
     assert!(said["acknowledged"].as_u64() > Some(0), "{said}");
     assert_eq!(said["acknowledged"], said["on_the_board"]);
     assert!(said["reads"]["answered"].as_u64() > Some(0), "{said}");
-    let slow = succeed("bench --seconds 1 --rate 20", &at);
+    let slow = run_cli_ok("bench --seconds 1 --rate 20", &at);
     assert!(slow.contains("20 scores acknowledged, 20 on the board"), "{slow}");
     let boards = crate::running::request(&at, "GET /v1/boards");
     assert!(!boards.contains("bench-"), "{boards}");
 }
 
 #[test]
-fn a_new_cluster_begins_with_a_backup() {
+fn backup_restores_into_new_cluster() {
     let data = tempfile::tempdir().unwrap();
     let path = |name: &str| data.path().join(name).to_str().unwrap().to_owned();
-    let (_node, at) = alone(Path::new(&path("old")));
-    succeed("submit default alice 10 --idempotency-key once", &at);
+    let (_node, at) = start_single_node(Path::new(&path("old")));
+    run_cli_ok("submit default alice 10 --idempotency-key once", &at);
     let file = path("saved");
-    let saved = succeed(&format!("backup save {file}"), &at);
+    let saved = run_cli_ok(&format!("backup save {file}"), &at);
     assert!(saved.contains("boards: 1, scores: 1,"), "{saved}");
-    succeed("submit default alice 90", &at);
+    run_cli_ok("submit default alice 90", &at);
 
     let restore = |file: &str, cluster: &str, to: &str| {
         let to = path(to);
@@ -126,13 +126,13 @@ fn a_new_cluster_begins_with_a_backup() {
     let (code, stderr) = restore(&file, "second", "new");
     assert_eq!(code, Some(0), "{stderr}");
 
-    let mut new = node(Path::new(&path("new")));
+    let mut new = node_command(Path::new(&path("new")));
     new.args(["--cluster", "second"]);
-    let mut new = Running::start(new);
+    let mut new = ChildProcess::start(new);
     let at = new.http_address();
     wait_until_ready(&at);
-    assert!(succeed("rank default alice", &at).starts_with("alice has 10, "));
-    let again = succeed("submit default alice 10 --idempotency-key once", &at);
+    assert!(run_cli_ok("rank default alice", &at).starts_with("alice has 10, "));
+    let again = run_cli_ok("submit default alice 10 --idempotency-key once", &at);
     assert_eq!(again, "alice has 10, rank 1 of 1\n", "it was counted in the old one");
 
     let mut damaged = std::fs::read(&file).unwrap();
@@ -149,13 +149,13 @@ fn a_new_cluster_begins_with_a_backup() {
         assert_eq!(code, Some(1), "{file}: {stderr}");
         assert!(stderr.contains(told), "{file}: {stderr}");
     }
-    let (code, _, stderr) = operate(&format!("backup save {file}"), &[at]);
+    let (code, _, stderr) = run_cli(&format!("backup save {file}"), &[at]);
     assert_eq!(code, Some(1));
     assert!(stderr.contains("already exists"), "{stderr}");
 }
 
 /// The output of `leaderboard top` for this body of a 200 response.
-fn top_of(body: &str, output: &str) -> (Option<i32>, String) {
+fn run_top_on_response(body: &str, output: &str) -> (Option<i32>, String) {
     let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap().to_string();
     let top = leaderboard(&["top", "b", "-o", output, "--endpoints", &address]).spawn().unwrap();
@@ -167,12 +167,12 @@ fn top_of(body: &str, output: &str) -> (Option<i32>, String) {
 }
 
 #[test]
-fn top_shows_any_stored_metadata_and_fails_for_other_than_json() {
-    assert_eq!(top_of("<html>", "json"), (Some(1), String::new()));
+fn top_prints_any_metadata_and_rejects_non_json() {
+    assert_eq!(run_top_on_response("<html>", "json"), (Some(1), String::new()));
     for metadata in ["1e999", r#""\ud83d""#, &("[".repeat(126) + &"]".repeat(126))] {
         let row = format!(r#"{{"rank":1,"player":"eve","score":9,"metadata":{metadata}}}"#);
         let body = format!(r#"{{"of":1,"rows":[{row}]}}"#);
-        assert_eq!(top_of(&body, "json"), (Some(0), format!("{body}\n")));
-        assert!(top_of(&body, "text").1.contains("eve"));
+        assert_eq!(run_top_on_response(&body, "json"), (Some(0), format!("{body}\n")));
+        assert!(run_top_on_response(&body, "text").1.contains("eve"));
     }
 }

@@ -8,11 +8,11 @@ use std::time::Instant;
 use leaderboard_app::node::{Node, NodeSettings};
 use raft_grpc::{NodeConfig, NodeId};
 
-use crate::operate::free_addresses;
-use crate::running::{PATIENCE, leaderboard, request, run, wait_until_ready};
+use crate::admin::free_addresses;
+use crate::running::{TEST_TIMEOUT, leaderboard, request, run, wait_until_ready};
 
 #[test]
-fn node_while_it_loads_is_alive_and_refuses_all_else() {
+fn starting_node_serves_only_livez() {
     let directory = tempfile::tempdir().unwrap();
     let [http] = free_addresses();
     let id = NodeId::new(1).unwrap();
@@ -24,7 +24,7 @@ fn node_while_it_loads_is_alive_and_refuses_all_else() {
     let (release, held) = mpsc::channel::<()>();
     runtime.spawn_blocking(move || held.recv());
     let starting = runtime.spawn(Node::start(NodeSettings::new(raft, http)));
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TEST_TIMEOUT;
     while TcpStream::connect(http).is_err() {
         assert!(Instant::now() < deadline, "the node does not listen");
         std::thread::yield_now();

@@ -7,11 +7,11 @@ use std::time::Instant;
 
 use serde_json::Value;
 
-use crate::operate::Plan;
-use crate::running::{PATIENCE, Running, leaderboard, node, request, run};
+use crate::admin::ClusterLayout;
+use crate::running::{ChildProcess, TEST_TIMEOUT, leaderboard, node_command, request, run};
 
 /// Runs a command that must succeed. Returns its output.
-fn succeed(words: &[&str], at: &str, ca: &Path) -> String {
+fn run_cli_ok(words: &[&str], at: &str, ca: &Path) -> String {
     let mut command = leaderboard(words);
     command.args(["--endpoints", at, "--ca"]).arg(ca);
     let output = command.output().unwrap();
@@ -21,16 +21,16 @@ fn succeed(words: &[&str], at: &str, ca: &Path) -> String {
 }
 
 /// Starts a balancer, and returns its address.
-fn start(balancer: Command) -> (Running, String) {
-    let mut balancer = Running::start(balancer);
-    let line = balancer.log_line("balancer listens");
+fn start_balancer(balancer: Command) -> (ChildProcess, String) {
+    let mut balancer = ChildProcess::start(balancer);
+    let line = balancer.wait_for_log("balancer listens");
     let port = line.split("127.0.0.1:").nth(1).unwrap();
     let port: String = port.chars().take_while(char::is_ascii_digit).collect();
     (balancer, format!("127.0.0.1:{port}"))
 }
 
 #[test]
-fn certificates_of_ours_are_good_for_all_of_it() {
+fn generated_certs_work_for_node_balancer_and_cli() {
     let directory = tempfile::tempdir().unwrap();
     let file = |name: &str| directory.path().join(name);
     let mut certs = leaderboard(&["certs", "--nodes", "1", "--http", "127.0.0.1", "--out"]);
@@ -43,7 +43,7 @@ fn certificates_of_ours_are_good_for_all_of_it() {
         command.arg("--http-tls-key").arg(file("http.key"));
         command
     };
-    let mut node = Running::start(with_tls(node(&file("data"))));
+    let mut node = ChildProcess::start(with_tls(node_command(&file("data"))));
     let plain = node.http_address();
     let at = format!("https://{plain}");
     let balancer = || {
@@ -51,24 +51,24 @@ fn certificates_of_ours_are_good_for_all_of_it() {
         balancer.arg("--nodes-ca").arg(&ca);
         balancer
     };
-    let (_balancer, front) = start(with_tls(balancer()));
+    let (_balancer, front) = start_balancer(with_tls(balancer()));
     let front = format!("https://{front}");
 
     assert_eq!(
-        succeed(&["submit", "default", "alice", "10"], &front, &ca),
+        run_cli_ok(&["submit", "default", "alice", "10"], &front, &ca),
         "alice has 10, rank 1 of 1\n"
     );
     for at in [&at, &front] {
-        assert!(succeed(&["top", "default"], at, &ca).contains("alice"));
-        assert!(succeed(&["status"], at, &ca).contains("leader"));
-        assert!(succeed(&["members", "list"], at, &ca).contains("voter"));
+        assert!(run_cli_ok(&["top", "default"], at, &ca).contains("alice"));
+        assert!(run_cli_ok(&["status"], at, &ca).contains("leader"));
+        assert!(run_cli_ok(&["members", "list"], at, &ca).contains("voter"));
     }
-    succeed(&["bench", "--seconds", "1", "--connections", "4"], &front, &ca);
+    run_cli_ok(&["bench", "--seconds", "1", "--connections", "4"], &front, &ca);
     let backup = file("backup");
-    succeed(&["backup", "save", backup.to_str().unwrap()], &front, &ca);
+    run_cli_ok(&["backup", "save", backup.to_str().unwrap()], &front, &ca);
 
     // Monitoring may read the metrics in plaintext, through a balancer without a certificate.
-    let (_balancer, plain_front) = start(balancer());
+    let (_balancer, plain_front) = start_balancer(balancer());
     let metrics = request(&plain_front, "GET /metrics");
     assert!(metrics.contains("\nhttp_certificate_expires_timestamp_seconds "), "{metrics}");
 
@@ -94,24 +94,27 @@ fn certificates_of_ours_are_good_for_all_of_it() {
 /// Only the leader knows the progress of the other nodes, so the command asks it, whatever node it
 /// starts at.
 #[test]
-fn a_leader_that_speaks_tls_is_found_through_any_node() {
+fn cli_finds_tls_leader_through_any_node() {
     let directory = tempfile::tempdir().unwrap();
     let file = |name: &str| directory.path().join(name).to_str().unwrap().to_owned();
-    let plan = Plan::new();
-    let address = plan.http(1);
+    let plan = ClusterLayout::new();
+    let address = plan.http_address(1);
     let host = address.split(':').next().unwrap();
     let mut certs = leaderboard(&["certs", "--nodes", "1", "--http", host, "--out"]);
     certs.arg(directory.path());
     assert_eq!(run(certs).0, Some(0));
     let (cert, key) = (file("http.pem"), file("http.key"));
     let start = |id: usize| {
-        let tells = ["--advertise", &plan.raft(id)];
-        plan.start(id, &[&tells[..], &["--http-tls-cert", &cert, "--http-tls-key", &key]].concat())
+        let tells = ["--advertise", &plan.raft_address(id)];
+        plan.start_node(
+            id,
+            &[&tells[..], &["--http-tls-cert", &cert, "--http-tls-key", &key]].concat(),
+        )
     };
-    let _nodes: Vec<Running> = (1..=3).map(start).collect();
-    let deadline = Instant::now() + PATIENCE;
+    let _nodes: Vec<ChildProcess> = (1..=3).map(start).collect();
+    let deadline = Instant::now() + TEST_TIMEOUT;
     for id in 1..=3 {
-        let at = format!("https://{}", plan.http(id));
+        let at = format!("https://{}", plan.http_address(id));
         loop {
             let mut list = leaderboard(&["members", "list", "-o", "json", "--endpoints", &at]);
             let output = list.args(["--ca", &file("ca.pem")]).output().unwrap();

@@ -7,7 +7,7 @@ use leaderboard_app::protection::Access;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
-use crate::client::{Answer, PATIENCE, Server};
+use crate::client::{Server, TEST_TIMEOUT, TestResponse};
 
 /// The hashes of the keys `look`, `play` and `run`, from `printf look | sha256sum`.
 const KEYS: [&str; 3] = [
@@ -21,7 +21,7 @@ fn write_keys(directory: &Path, keys: &[&str]) {
 }
 
 /// A node that accepts these keys.
-async fn start(keys: &[&str]) -> Server {
+async fn start_with_keys(keys: &[&str]) -> Server {
     let directory = tempfile::tempdir().unwrap();
     write_keys(directory.path(), keys);
     let file = directory.path().join("keys");
@@ -34,19 +34,19 @@ async fn start(keys: &[&str]) -> Server {
     .await
 }
 
-async fn ask(server: &Server, method: &str, target: &str, key: &str) -> Answer {
+async fn request_with_key(server: &Server, method: &str, target: &str, key: &str) -> TestResponse {
     let authorization = format!("Bearer {key}");
     let headers = [("authorization", &*authorization)];
     server.client.send(method, target, if key.is_empty() { &[] } else { &headers }, "").await
 }
 
-fn code(answer: &Answer) -> String {
+fn error_code(answer: &TestResponse) -> String {
     answer.json()["code"].as_str().unwrap_or_default().to_owned()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn each_scope_may_what_it_says_and_those_before_it() {
-    let server = start(&KEYS).await;
+async fn api_key_scope_includes_lower_scopes() {
+    let server = start_with_keys(&KEYS).await;
     let no_snapshot = 409; // The key is accepted, but there is nothing to snapshot.
     for (method, target, expected) in [
         ("GET", "/livez", [200, 200, 200, 200]),
@@ -62,7 +62,7 @@ async fn each_scope_may_what_it_says_and_those_before_it() {
         ("POST", "/v1/snapshots", [401, 403, 403, no_snapshot]),
     ] {
         for (key, status) in ["", "look", "play", "run"].into_iter().zip(expected) {
-            let answer = ask(&server, method, target, key).await;
+            let answer = request_with_key(&server, method, target, key).await;
             let got = answer.status.as_u16();
             assert!(
                 got == status || (status == no_snapshot && got == 200),
@@ -70,16 +70,16 @@ async fn each_scope_may_what_it_says_and_those_before_it() {
             );
             let told = answer.header("www-authenticate").unwrap_or_default();
             match got {
-                401 => assert_eq!((&*code(&answer), told), ("key_required", CHALLENGE)),
+                401 => assert_eq!((&*error_code(&answer), told), ("key_required", CHALLENGE)),
                 403 => {
-                    assert_eq!(code(&answer), "scope_required");
+                    assert_eq!(error_code(&answer), "scope_required");
                     assert!(told.contains("insufficient_scope"), "{told}");
                 }
                 _ => assert_eq!(told, ""),
             }
         }
     }
-    let answer = ask(&server, "GET", "/top_n_scores", "nonsense").await;
+    let answer = request_with_key(&server, "GET", "/top_n_scores", "nonsense").await;
     assert!(answer.header("www-authenticate").unwrap().contains("invalid_token"));
     server.stop().await;
 }
@@ -87,22 +87,22 @@ async fn each_scope_may_what_it_says_and_those_before_it() {
 const CHALLENGE: &str = r#"Bearer realm="leaderboard""#;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn keys_come_and_go_without_a_restart() {
-    let server = start(&KEYS[..1]).await;
-    assert_eq!(ask(&server, "GET", "/top_n_scores", "play").await.status, 401);
+async fn api_keys_reload_without_restart() {
+    let server = start_with_keys(&KEYS[..1]).await;
+    assert_eq!(request_with_key(&server, "GET", "/top_n_scores", "play").await.status, 401);
     write_keys(server.directory.path(), &KEYS[1..2]);
-    let deadline = Instant::now() + PATIENCE;
-    while ask(&server, "GET", "/top_n_scores", "play").await.status != 200 {
+    let deadline = Instant::now() + TEST_TIMEOUT;
+    while request_with_key(&server, "GET", "/top_n_scores", "play").await.status != 200 {
         assert!(Instant::now() < deadline, "the new key is not let in");
         tokio::time::sleep(std::time::Duration::from_millis(20)).await;
     }
-    assert_eq!(ask(&server, "GET", "/top_n_scores", "look").await.status, 401);
+    assert_eq!(request_with_key(&server, "GET", "/top_n_scores", "look").await.status, 401);
     server.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_key_that_is_taken_back_ends_its_streams_and_no_others() {
-    let server = start(&KEYS).await;
+async fn revoked_key_ends_only_its_own_streams() {
+    let server = start_with_keys(&KEYS).await;
     let listen = async |target: &str, key: &str| {
         let mut stream = TcpStream::connect(server.client.0).await.unwrap();
         let head = format!(
@@ -119,22 +119,22 @@ async fn a_key_that_is_taken_back_ends_its_streams_and_no_others() {
     let mut keeps = listen(board, "play").await;
     write_keys(server.directory.path(), &KEYS[1..]);
     for mut stream in lose {
-        let ended = tokio::time::timeout(PATIENCE, stream.read_to_end(&mut Vec::new())).await;
+        let ended = tokio::time::timeout(TEST_TIMEOUT, stream.read_to_end(&mut Vec::new())).await;
         assert!(ended.is_ok(), "it goes on without a key");
     }
-    assert_eq!(ask(&server, "POST", "/add_vote?player=zoe", "play").await.status, 200);
+    assert_eq!(request_with_key(&server, "POST", "/add_vote?player=zoe", "play").await.status, 200);
     let mut heard = Vec::new();
     let hearing = async {
         while !String::from_utf8_lossy(&heard).contains("zoe") {
             assert_ne!(keeps.read_buf(&mut heard).await.unwrap(), 0, "its key is still good");
         }
     };
-    tokio::time::timeout(PATIENCE, hearing).await.unwrap();
+    tokio::time::timeout(TEST_TIMEOUT, hearing).await.unwrap();
     server.stop().await;
 }
 
 /// Sends a request in a frame of a trunk. Returns the status of its answer.
-async fn ask_on(trunk: &mut TcpStream, number: u64, request: &str) -> String {
+async fn request_on_mux(trunk: &mut TcpStream, number: u64, request: &str) -> String {
     let length = u32::try_from(request.len()).unwrap();
     let frame = [&number.to_be_bytes()[..], &length.to_be_bytes(), request.as_bytes()].concat();
     trunk.write_all(&frame).await.unwrap();
@@ -145,28 +145,28 @@ async fn ask_on(trunk: &mut TcpStream, number: u64, request: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_trunk_is_no_way_around() {
-    let server = start(&KEYS).await;
+async fn mux_requests_each_require_api_key() {
+    let server = start_with_keys(&KEYS).await;
     for (key, welcome) in [("", "401"), ("authorization: Bearer no\r\n", "401")] {
-        let (_, status) = open_trunk(&server, key).await;
+        let (_, status) = open_mux(&server, key).await;
         assert_eq!(status, welcome, "{key}");
     }
     // A key with the scope `read` may open a trunk. Each request on it needs its own key.
-    let (mut trunk, status) = open_trunk(&server, "authorization: Bearer look\r\n").await;
+    let (mut trunk, status) = open_mux(&server, "authorization: Bearer look\r\n").await;
     assert_eq!(status, "101");
     let vote = |key: &str| format!("POST /add_vote?player=a HTTP/1.1\r\nhost: a\r\n{key}\r\n");
     let asking = async {
-        assert_eq!(ask_on(&mut trunk, 1, &vote("")).await, "401");
+        assert_eq!(request_on_mux(&mut trunk, 1, &vote("")).await, "401");
         let read = "authorization: Bearer look\r\n";
-        assert_eq!(ask_on(&mut trunk, 2, &vote(read)).await, "403");
+        assert_eq!(request_on_mux(&mut trunk, 2, &vote(read)).await, "403");
         let submit = "authorization: Bearer play\r\n";
-        assert_eq!(ask_on(&mut trunk, 3, &vote(submit)).await, "200");
+        assert_eq!(request_on_mux(&mut trunk, 3, &vote(submit)).await, "200");
     };
-    tokio::time::timeout(PATIENCE, asking).await.unwrap();
+    tokio::time::timeout(TEST_TIMEOUT, asking).await.unwrap();
     server.stop().await;
 }
 
-async fn open_trunk(server: &Server, key: &str) -> (TcpStream, String) {
+async fn open_mux(server: &Server, key: &str) -> (TcpStream, String) {
     let mut stream = TcpStream::connect(server.client.0).await.unwrap();
     let request = format!(
         "GET /v1/trunk HTTP/1.1\r\nhost: a\r\nconnection: upgrade\r\n\
@@ -179,47 +179,47 @@ async fn open_trunk(server: &Server, key: &str) -> (TcpStream, String) {
             head.push(stream.read_u8().await.unwrap());
         }
     };
-    tokio::time::timeout(PATIENCE, reading).await.unwrap();
+    tokio::time::timeout(TEST_TIMEOUT, reading).await.unwrap();
     let head = String::from_utf8(head).unwrap();
     (stream, head.split(' ').nth(1).unwrap().to_owned())
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_client_that_asks_too_often_waits_also_on_a_trunk() {
+async fn rate_limit_covers_mux_and_exempts_probes() {
     let directory = tempfile::tempdir().unwrap();
     let server = Server::start_in(directory, |settings| {
         settings.protection.rate_limit = Some("200/m".parse().unwrap());
     })
     .await;
-    let (mut trunk, status) = open_trunk(&server, "").await;
+    let (mut trunk, status) = open_mux(&server, "").await;
     assert_eq!(status, "101");
     let request = "GET /v1/boards HTTP/1.1\r\nhost: a\r\nx-forwarded-for: 10.1.1.1\r\n\r\n";
     let asking = async {
         let mut number = 1;
-        while ask_on(&mut trunk, number, request).await != "429" {
+        while request_on_mux(&mut trunk, number, request).await != "429" {
             number += 1;
             assert!(number <= 2000, "there is no limit");
         }
     };
-    tokio::time::timeout(PATIENCE, asking).await.unwrap();
-    let mut answer = ask(&server, "GET", "/v1/boards", "").await;
+    tokio::time::timeout(TEST_TIMEOUT, asking).await.unwrap();
+    let mut answer = request_with_key(&server, "GET", "/v1/boards", "").await;
     for _ in 0..20 {
         if answer.status != 200 {
             break;
         }
         // On a slow machine a request has become free meanwhile.
-        answer = ask(&server, "GET", "/v1/boards", "").await;
+        answer = request_with_key(&server, "GET", "/v1/boards", "").await;
     }
-    assert_eq!((answer.status.as_u16(), &*code(&answer)), (429, "too_many_requests"));
+    assert_eq!((answer.status.as_u16(), &*error_code(&answer)), (429, "too_many_requests"));
     assert!(answer.header("retry-after").is_some());
     for probe in ["/livez", "/readyz?level=stale"].repeat(5) {
-        assert_eq!(ask(&server, "GET", probe, "").await.status, 200, "{probe}");
+        assert_eq!(request_with_key(&server, "GET", probe, "").await.status, 200, "{probe}");
     }
     server.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_page_of_a_site_that_is_named_may_play_and_not_operate() {
+async fn allowed_cors_origin_can_submit_but_not_administer() {
     let directory = tempfile::tempdir().unwrap();
     write_keys(directory.path(), &KEYS);
     let (file, data) = (directory.path().join("keys"), directory.path().join("data"));
@@ -252,7 +252,7 @@ async fn a_page_of_a_site_that_is_named_may_play_and_not_operate() {
     assert_eq!(answer.header("access-control-allow-origin"), Some("https://game.example"));
     let key = ("authorization", "Bearer run");
     let answer = client.send("DELETE", "/v1/cluster/members/9", &[game, key], "").await;
-    assert_eq!((answer.status.as_u16(), &*code(&answer)), (403, "cross_origin"));
+    assert_eq!((answer.status.as_u16(), &*error_code(&answer)), (403, "cross_origin"));
 
     for (method, stranger) in [("OPTIONS", "https://evil.example"), ("GET", "null")] {
         let headers = [("origin", stranger), ("access-control-request-method", "GET")];

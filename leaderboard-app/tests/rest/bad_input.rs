@@ -145,7 +145,7 @@ const OTHERS: &[(&str, &str, u16, &str)] = &[
     ("POST", "/", 405, "method_not_allowed"),
 ];
 
-fn check(what: &str, answer: &crate::client::Answer, status: u16, code: &str) {
+fn assert_problem(what: &str, answer: &crate::client::TestResponse, status: u16, code: &str) {
     assert_eq!(answer.status.as_u16(), status, "{what}: {answer:?}");
     assert_eq!(answer.header("content-type"), Some("application/problem+json"), "{what}");
     assert_eq!(answer.header("raft-node"), Some("1"), "{what}");
@@ -167,18 +167,18 @@ fn check(what: &str, answer: &crate::client::Answer, status: u16, code: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_mistake_is_named_and_changes_nothing() {
+async fn invalid_requests_get_error_code_and_change_nothing() {
     let server = Server::start().await;
     let client = server.client;
     client.vote("alice", 10).await;
     let before = (client.digest().await, client.get("/player_rankings").await.body);
     for (query, headers, body, status, code) in VOTES {
         let answer = client.send("POST", &format!("/add_vote{query}"), headers, *body).await;
-        check(&format!("{query} {headers:?} {body}"), &answer, *status, code);
+        assert_problem(&format!("{query} {headers:?} {body}"), &answer, *status, code);
     }
     for (method, target, status, code) in OTHERS {
         let answer = client.send(method, target, &[], "").await;
-        check(&format!("{method} {target}"), &answer, *status, code);
+        assert_problem(&format!("{method} {target}"), &answer, *status, code);
         let allow = answer.header("allow");
         assert_eq!(allow.is_some(), *status == 405, "{method} {target}: {allow:?}");
     }
@@ -190,7 +190,7 @@ async fn every_mistake_is_named_and_changes_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn lengths_are_bounded_to_the_byte() {
+async fn name_key_and_body_size_limits_are_exact() {
     let server = Server::start().await;
     let client = server.client;
     for (name, status) in [
@@ -218,7 +218,7 @@ async fn lengths_are_bounded_to_the_byte() {
     assert_eq!(answer.status, StatusCode::OK);
     let digest = client.digest().await;
     let answer = client.post_json("/add_vote", &padded(mib + 1)).await;
-    check("1 MiB and a byte", &answer, 413, "body_too_large");
+    assert_problem("1 MiB and a byte", &answer, 413, "body_too_large");
     assert_eq!(client.digest().await, digest);
     server.stop().await;
 }

@@ -3,16 +3,16 @@
 use http::StatusCode;
 use serde_json::{Value, json};
 
-use crate::client::{Answer, Client, Server, beside};
+use crate::client::{Client, Server, TestResponse, resolve_relative};
 
 const JSON: (&str, &str) = ("content-type", "application/json");
 
 impl Client {
-    async fn put(self, target: &str, body: &Value) -> Answer {
+    async fn put(self, target: &str, body: &Value) -> TestResponse {
         self.send("PUT", target, &[JSON], body.to_string()).await
     }
 
-    async fn delete(self, target: &str) -> Answer {
+    async fn delete(self, target: &str) -> TestResponse {
         self.send("DELETE", target, &[], "").await
     }
 
@@ -25,13 +25,13 @@ impl Client {
     }
 }
 
-fn refused(answer: &Answer, status: u16, code: &str) {
+fn assert_rejected(answer: &TestResponse, status: u16, code: &str) {
     assert_eq!((answer.status.as_u16(), &answer.json()["code"]), (status, &json!(code)));
     assert_eq!(answer.header("content-type"), Some("application/problem+json"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn boards_are_made_changed_and_deleted() {
+async fn boards_are_created_changed_and_deleted() {
     let server = Server::start().await;
     let client = server.client;
     let made = client.put("/v1/boards/b", &json!({ "order": "asc", "capacity": 5 })).await;
@@ -49,7 +49,7 @@ async fn boards_are_made_changed_and_deleted() {
         "season": null, "seasons_kept": 10, "players": 0, "created_index": board.json()["created_index"],
     });
     assert_eq!(board.json(), expected);
-    assert!(board.index() >= changed.index());
+    assert!(board.raft_index() >= changed.raft_index());
     let boards = client.get("/v1/boards").await.json();
     assert_eq!(boards["boards"][0], expected);
     assert_eq!(
@@ -62,13 +62,17 @@ async fn boards_are_made_changed_and_deleted() {
     assert_eq!(client.get("/v1/boards/b").await.json()["order"], "desc");
     assert_eq!(client.put("/v1/boards/default", &json!({})).await.status, StatusCode::OK);
     let only_new = [JSON, ("if-none-match", "*")];
-    refused(&client.send("PUT", "/v1/boards/b", &only_new, "{}").await, 412, "board_exists");
+    assert_rejected(
+        &client.send("PUT", "/v1/boards/b", &only_new, "{}").await,
+        412,
+        "board_exists",
+    );
 
     client.submit("a", 1).await;
     let other = json!({ "order": "asc" });
-    refused(&client.put("/v1/boards/b", &other).await, 409, "board_not_empty");
-    refused(&client.put("/v1/boards/default", &other).await, 409, "board_of_votes");
-    refused(&client.delete("/v1/boards/default").await, 409, "board_of_votes");
+    assert_rejected(&client.put("/v1/boards/b", &other).await, 409, "board_not_empty");
+    assert_rejected(&client.put("/v1/boards/default", &other).await, 409, "board_of_votes");
+    assert_rejected(&client.delete("/v1/boards/default").await, 409, "board_of_votes");
     let gone = client.delete("/v1/boards/b").await;
     assert_eq!(
         (gone.status, gone.json()),
@@ -90,14 +94,14 @@ async fn boards_are_made_changed_and_deleted() {
         ("DELETE", "/v1/boards/b/players/a", ""),
     ] {
         let answer = client.send(method, target, &[JSON], body).await;
-        refused(&answer, 404, "unknown_board");
-        assert!(answer.index() > 0, "unknown as of an index");
+        assert_rejected(&answer, 404, "unknown_board");
+        assert!(answer.raft_index() > 0, "unknown as of an index");
     }
     server.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_score_is_taken_in_by_the_rules_of_the_board() {
+async fn score_submission_follows_board_rules() {
     let server = Server::start().await;
     let client = server.client;
     client.put("/v1/boards/b", &json!({ "capacity": 2, "bounds": { "min": 0, "max": 100 } })).await;
@@ -106,7 +110,7 @@ async fn a_score_is_taken_in_by_the_rules_of_the_board() {
     let term: u64 = first.header("raft-term").unwrap().parse().unwrap();
     let expected = format!(
         r#"{{"index":{},"term":{term},"player":"a","previous":null,"score":5,"improved":true,"rank":1,"of":1}}"#,
-        first.index()
+        first.raft_index()
     );
     assert_eq!(first.body, expected, "fields and their order are fixed");
     let worse = client.submit("a", 3).await;
@@ -121,14 +125,18 @@ async fn a_score_is_taken_in_by_the_rules_of_the_board() {
     let expected = r#"{"board":"b","season":"all","of":2,"rows":[{"rank":1,"player":"b","score":7},{"rank":2,"player":"a","score":5,"metadata":{"car":[1.50,"x y"]}}],"next":null}"#;
     assert_eq!(top.body, expected, "metadata digit for digit");
     let beyond = client.post_json("/v1/boards/b/scores", r#"{"player":"a","score":101}"#).await;
-    refused(&beyond, 422, "score_out_of_bounds");
+    assert_rejected(&beyond, 422, "score_out_of_bounds");
     let long = json!({ "player": "a", "score": 9, "metadata": "x".repeat(255) }).to_string();
-    refused(&client.post_json("/v1/boards/b/scores", &long).await, 422, "metadata_too_long");
+    assert_rejected(
+        &client.post_json("/v1/boards/b/scores", &long).await,
+        422,
+        "metadata_too_long",
+    );
     server.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn of_several_scores_each_counts_for_itself_and_once() {
+async fn batch_scores_apply_independently_and_once() {
     let server = Server::start().await;
     let client = server.client;
     client.put("/v1/boards/b", &json!({ "bounds": { "min": 0, "max": 9 } })).await;
@@ -153,7 +161,11 @@ async fn of_several_scores_each_counts_for_itself_and_once() {
     let again = send("k", &scores).await;
     assert_eq!(again.header("idempotency-replayed"), Some("true"));
     assert_eq!((again.body, again.status), (first.body, StatusCode::OK));
-    refused(&send("k", &json!({ "player": "a", "score": 5 })).await, 422, "idempotency_key_reused");
+    assert_rejected(
+        &send("k", &json!({ "player": "a", "score": 5 })).await,
+        422,
+        "idempotency_key_reused",
+    );
 
     // So do those that no board would take.
     let bad = json!({ "scores": [
@@ -188,7 +200,7 @@ async fn of_several_scores_each_counts_for_itself_and_once() {
     let none = send("n", &json!({ "scores": [{}] })).await;
     assert_eq!(none.json()["results"][0]["error"]["code"], "missing_parameter");
     let many = json!({ "scores": vec![json!({ "player": "z", "score": 1 }); 1001] });
-    refused(&send("m", &many).await, 422, "out_of_range");
+    assert_rejected(&send("m", &many).await, 422, "out_of_range");
     let many = json!({ "scores": vec![json!({ "player": "z", "score": 1 }); 1000] });
     assert_eq!(send("m", &many).await.json()["results"].as_array().unwrap().len(), 1000);
     server.stop().await;
@@ -196,7 +208,7 @@ async fn of_several_scores_each_counts_for_itself_and_once() {
 
 /// As Java writes them.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_whole_number_may_have_an_exponent() {
+async fn integer_score_with_exponent_is_accepted() {
     let server = Server::start().await;
     let client = server.client;
     client.put("/v1/boards/b", &json!({})).await;
@@ -205,7 +217,7 @@ async fn a_whole_number_may_have_an_exponent() {
     assert_eq!(counted.json()["score"], 12_500_000);
     let fraction = r#"{"player":"ada","score":1.5E0}"#;
     let answer = client.post_json("/v1/boards/b/scores", fraction).await;
-    refused(&answer, 400, "wrong_type");
+    assert_rejected(&answer, 400, "wrong_type");
     let detail = "`score` must be a whole number, not `1.5E0`. Use a smaller unit, such as \
         milliseconds for seconds.";
     assert_eq!(answer.json()["detail"], detail);
@@ -214,7 +226,7 @@ async fn a_whole_number_may_have_an_exponent() {
 
 /// Otherwise a late copy of the request might count after the client was told that it did not.
 #[tokio::test(flavor = "multi_thread")]
-async fn refused_scores_count_only_under_a_new_key() {
+async fn rejected_scores_apply_only_under_new_key() {
     let server = Server::start().await;
     let client = server.client;
     let body = r#"{"scores":[{"player":"a","score":1},{"player":"b","score":2}]}"#;
@@ -224,7 +236,7 @@ async fn refused_scores_count_only_under_a_new_key() {
     };
     assert_eq!(send("k").await.header("idempotency-recorded"), Some("true"));
     client.put("/v1/boards/b", &json!({})).await;
-    refused(&send("k").await, 404, "unknown_board");
+    assert_rejected(&send("k").await, 404, "unknown_board");
     let counted = send("l").await;
     assert_eq!((counted.status, counted.header("idempotency-replayed")), (StatusCode::OK, None));
     let again = send("l").await;
@@ -234,7 +246,7 @@ async fn refused_scores_count_only_under_a_new_key() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn success_without_a_readable_row_is_marked_unrecorded_and_leaves_its_key_free() {
+async fn batch_without_valid_rows_does_not_consume_key() {
     let server = Server::start().await;
     let scores = r#"{"scores":[{"player":"NAME","score":1}]}"#;
     for (path, media, body) in
@@ -254,10 +266,10 @@ async fn success_without_a_readable_row_is_marked_unrecorded_and_leaves_its_key_
 }
 
 /// A request: method, target and body.
-type Write = (&'static str, &'static str, &'static str);
+type WriteRequest = (&'static str, &'static str, &'static str);
 
 /// Refused requests, the code of each refusal, and the writes that remove its reason.
-const REFUSED_CHANGES: [(Write, &str, &[Write]); 9] = [
+const REFUSED_CHANGES: [(WriteRequest, &str, &[WriteRequest]); 9] = [
     (("DELETE", "/v1/boards/b", "{}"), "unknown_board", &[("PUT", "/v1/boards/b", "{}")]),
     (("PUT", "/v1/boards/c", "{}"), "too_many_boards", &[("DELETE", "/v1/boards/b", "{}")]),
     (("PATCH", "/v1/boards/b", "{}"), "unknown_board", &[("PUT", "/v1/boards/b", "{}")]),
@@ -305,7 +317,7 @@ const REFUSED_CHANGES: [(Write, &str, &[Write]); 9] = [
 const ONE: &str = r#"{"score":1}"#;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn refused_change_whose_reason_is_gone_stays_refused_under_its_key() {
+async fn rejected_change_stays_rejected_after_cause_is_gone() {
     let directory = tempfile::tempdir().unwrap();
     let server =
         Server::start_in(directory, |settings| settings.protection.boards_max = Some(2)).await;
@@ -333,7 +345,7 @@ async fn refused_change_whose_reason_is_gone_stays_refused_under_its_key() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_write_depends_on_the_state_that_the_client_has_read() {
+async fn conditional_write_requires_matching_etag() {
     let server = Server::start().await;
     let client = server.client;
     client.put("/v1/boards/b", &json!({})).await;
@@ -356,7 +368,7 @@ async fn a_write_depends_on_the_state_that_the_client_has_read() {
     for (method, target, body) in writes {
         for wrong in ["\"wrong\"", &format!("W/{tag}")] {
             let answer = client.send(method, target, &[JSON, ("if-match", wrong)], body).await;
-            refused(&answer, 412, "condition_failed");
+            assert_rejected(&answer, 412, "condition_failed");
         }
     }
     assert_eq!(client.get("/v1/boards/b/players/a").await.header("etag"), Some(tag));
@@ -365,9 +377,9 @@ async fn a_write_depends_on_the_state_that_the_client_has_read() {
     let set = client.send("PUT", "/v1/boards/b/players/a", &headers, put).await;
     assert_eq!(set.json()["score"], 7);
     let stale = client.send("DELETE", "/v1/boards/b", &[("if-match", &right)], "").await;
-    refused(&stale, 412, "condition_failed");
+    assert_rejected(&stale, 412, "condition_failed");
     let missing = client.send("DELETE", "/v1/boards/new", &[("if-match", &right)], "").await;
-    refused(&missing, 404, "unknown_board");
+    assert_rejected(&missing, 404, "unknown_board");
     let boards = client.get("/v1/boards").await;
     let all = boards.header("etag").unwrap();
     let removed = client.send("DELETE", "/v1/players/a", &[("if-match", all)], "").await;
@@ -378,7 +390,7 @@ async fn a_write_depends_on_the_state_that_the_client_has_read() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn mistakes_are_put_right() {
+async fn admin_corrections_set_rename_and_remove_players() {
     let server = Server::start().await;
     let client = server.client;
     client.put("/v1/boards/b", &json!({ "season": "spring", "operator": "sum" })).await;
@@ -406,8 +418,8 @@ async fn mistakes_are_put_right() {
         let body = json!({ "player": to }).to_string();
         client.send("PATCH", &format!("/v1/players/{from}"), &[JSON], body).await
     };
-    refused(&rename("bea", "cat").await, 409, "player_exists");
-    refused(&rename("dan", "eve").await, 404, "unknown_player");
+    assert_rejected(&rename("bea", "cat").await, 409, "player_exists");
+    assert_rejected(&rename("dan", "eve").await, 404, "unknown_player");
     assert_eq!(rename("bea", "zoë").await.json(), json!({ "player": "zoë", "boards": 1 }));
     assert_eq!(rows("spring").await, ["ann 5", "zoë 5", "cat 5"]);
 
@@ -416,10 +428,10 @@ async fn mistakes_are_put_right() {
     assert_eq!(removed.json(), json!({ "player": "zoë", "boards": 1 }));
     assert_eq!(rows("summer").await, Vec::<String>::new());
     assert_eq!(rows("spring").await, ["ann 5", "zoë 5", "cat 5"]);
-    refused(&client.delete(&format!("{zoe}?season=current")).await, 404, "unknown_player");
-    refused(&client.delete(&format!("{zoe}?season=week")).await, 404, "unknown_season");
-    refused(&client.delete(&format!("{zoe}?season=all")).await, 422, "out_of_range");
-    refused(
+    assert_rejected(&client.delete(&format!("{zoe}?season=current")).await, 404, "unknown_player");
+    assert_rejected(&client.delete(&format!("{zoe}?season=week")).await, 404, "unknown_season");
+    assert_rejected(&client.delete(&format!("{zoe}?season=all")).await, 422, "out_of_range");
+    assert_rejected(
         &client.put(&format!("{zoe}?season=week"), &json!({ "score": 1 })).await,
         404,
         "unknown_season",
@@ -429,7 +441,7 @@ async fn mistakes_are_put_right() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn seasons_have_rankings_of_their_own() {
+async fn seasons_have_separate_rankings() {
     let server = Server::start().await;
     let client = server.client;
     client.put("/v1/boards/b", &json!({ "season": "spring", "windows": ["month"] })).await;
@@ -455,20 +467,28 @@ async fn seasons_have_rankings_of_their_own() {
         assert_eq!(top["of"], players, "{season}: {top}");
     }
     assert_eq!(client.get("/v1/boards/b/top?season=month").await.json()["season"], *month);
-    refused(&client.get("/v1/boards/b/top?season=week").await, 404, "unknown_season");
-    refused(&client.get("/v1/boards/b/players/b?season=spring").await, 404, "unknown_player");
+    assert_rejected(&client.get("/v1/boards/b/top?season=week").await, 404, "unknown_season");
+    assert_rejected(
+        &client.get("/v1/boards/b/players/b?season=spring").await,
+        404,
+        "unknown_player",
+    );
 
     let to = |season: &str| json!({ "player": "c", "score": 4, "season": season }).to_string();
     let late = client.post_json("/v1/boards/b/scores", &to("spring")).await;
-    refused(&late, 409, "season_over");
-    refused(&client.post_json("/v1/boards/b/scores", &to("current")).await, 422, "invalid_name");
+    assert_rejected(&late, 409, "season_over");
+    assert_rejected(
+        &client.post_json("/v1/boards/b/scores", &to("current")).await,
+        422,
+        "invalid_name",
+    );
     assert_eq!(client.post_json("/v1/boards/b/scores", &to("summer")).await.json()["rank"], 1);
     assert_eq!(client.post_json("/v1/boards/b/scores", &to(&month)).await.json()["rank"], 2);
     server.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_correction_removes_no_other_player_from_an_ended_season() {
+async fn correction_evicts_no_player_from_ended_season() {
     let server = Server::start().await;
     let client = server.client;
     let patch = |change: Value| async move {
@@ -483,7 +503,7 @@ async fn a_correction_removes_no_other_player_from_an_ended_season() {
     patch(json!({ "capacity": 1 })).await;
     let score = json!({ "score": 9 });
     let correct = || client.put("/v1/boards/b/players/c?season=spring", &score);
-    refused(&correct().await, 409, "too_many_players");
+    assert_rejected(&correct().await, 409, "too_many_players");
     assert_eq!(client.get("/v1/boards/b/top?season=spring").await.json()["of"], 3);
     patch(json!({ "capacity": 3 })).await;
     assert_eq!(correct().await.json()["rank"], 1);
@@ -493,7 +513,7 @@ async fn a_correction_removes_no_other_player_from_an_ended_season() {
 
 /// The tag of a board does not cover the times of its seasons.
 #[tokio::test(flavor = "multi_thread")]
-async fn the_list_of_seasons_is_always_sent() {
+async fn season_list_ignores_board_etag() {
     let server = Server::start().await;
     let client = server.client;
     client.put("/v1/boards/b", &json!({ "season": "spring" })).await;
@@ -511,7 +531,7 @@ async fn the_list_of_seasons_is_always_sent() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn names_in_paths_may_have_anything_that_names_may_have() {
+async fn percent_encoded_names_work_in_paths() {
     let server = Server::start().await;
     let client = server.client;
     let (board, player) = ("/v1/boards/a%2Fb%20%C3%BC%3F", "players/..%2F%25%23+x");
@@ -528,19 +548,27 @@ async fn names_in_paths_may_have_anything_that_names_may_have() {
     let top = format!("{board}/top?n=1");
     let next = client.get(&top).await.json()["next"].clone();
     assert_eq!(
-        client.get(&beside(&top, next.as_str().unwrap())).await.json()["rows"][0]["player"],
+        client.get(&resolve_relative(&top, next.as_str().unwrap())).await.json()["rows"][0]["player"],
         "b"
     );
     assert_eq!(client.delete(&format!("{board}/{player}")).await.json()["boards"], 1);
-    refused(&client.get(&format!("{board}/players/%FF")).await, 400, "malformed_parameters");
-    refused(&client.get("/v1/boards/%0A").await, 422, "invalid_name");
-    refused(&client.get(&format!("/v1/boards/{}", "x".repeat(65))).await, 422, "invalid_name");
-    refused(&client.delete("/v1/cluster/members/%FF").await, 400, "malformed_parameters");
+    assert_rejected(
+        &client.get(&format!("{board}/players/%FF")).await,
+        400,
+        "malformed_parameters",
+    );
+    assert_rejected(&client.get("/v1/boards/%0A").await, 422, "invalid_name");
+    assert_rejected(
+        &client.get(&format!("/v1/boards/{}", "x".repeat(65))).await,
+        422,
+        "invalid_name",
+    );
+    assert_rejected(&client.delete("/v1/cluster/members/%FF").await, 400, "malformed_parameters");
     server.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn boards_are_listed_in_pages_and_limited_by_an_option() {
+async fn boards_are_paginated_and_limited_by_boards_max() {
     let directory = tempfile::tempdir().unwrap();
     let server =
         Server::start_in(directory, |settings| settings.protection.boards_max = Some(4)).await;
@@ -549,7 +577,7 @@ async fn boards_are_listed_in_pages_and_limited_by_an_option() {
         let target = format!("/v1/boards/{}", board.replace(' ', "%20"));
         assert_eq!(client.put(&target, &json!({})).await.status, StatusCode::CREATED);
     }
-    refused(&client.put("/v1/boards/e", &json!({})).await, 409, "too_many_boards");
+    assert_rejected(&client.put("/v1/boards/e", &json!({})).await, 409, "too_many_boards");
     let changed = client.put("/v1/boards/b", &json!({ "capacity": 3 })).await;
     assert_eq!(changed.status, StatusCode::OK);
 
@@ -567,12 +595,12 @@ async fn boards_are_listed_in_pages_and_limited_by_an_option() {
     }
     assert_eq!(json!(listed), all["boards"]);
     assert_eq!(listed.len(), 4);
-    refused(&client.get("/v1/boards?cursor=").await, 400, "invalid_cursor");
-    refused(&client.get("/v1/boards?n=1001").await, 422, "out_of_range");
+    assert_rejected(&client.get("/v1/boards?cursor=").await, 400, "invalid_cursor");
+    assert_rejected(&client.get("/v1/boards?n=1001").await, 422, "out_of_range");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn new_players_have_names_that_people_can_tell_apart() {
+async fn new_names_are_normalized_and_confusables_rejected() {
     let server = Server::start().await;
     let client = server.client;
     let scores = json!({ "scores": [
@@ -596,9 +624,13 @@ async fn new_players_have_names_that_people_can_tell_apart() {
     let both = client.get("/v1/boards/default/players/zoe%CC%88").await.json();
     assert_eq!((&both["player"], &both["score"]), (&json!("zoë"), &json!(9)));
     let vote = client.post_json("/add_vote", r#"{"player":" anna"}"#).await;
-    refused(&vote, 422, "invalid_name");
+    assert_rejected(&vote, 422, "invalid_name");
     for board in ["race%20", "%2e%2e"] {
-        refused(&client.put(&format!("/v1/boards/{board}"), &json!({})).await, 422, "invalid_name");
+        assert_rejected(
+            &client.put(&format!("/v1/boards/{board}"), &json!({})).await,
+            422,
+            "invalid_name",
+        );
     }
     server.stop().await;
 }

@@ -15,7 +15,7 @@ use serde_json::Value;
 use tokio::net::TcpStream;
 
 /// How long a test waits before it fails.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(20);
+pub(crate) const TEST_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A node that is its whole cluster, with a directory of its own.
 pub(crate) struct Server {
@@ -67,13 +67,13 @@ pub(crate) struct Client(pub(crate) SocketAddr);
 
 /// An answer with its whole body.
 #[derive(Debug)]
-pub(crate) struct Answer {
+pub(crate) struct TestResponse {
     pub(crate) status: StatusCode,
     pub(crate) headers: HeaderMap,
     pub(crate) body: Bytes,
 }
 
-impl Answer {
+impl TestResponse {
     pub(crate) fn json(&self) -> Value {
         serde_json::from_slice(&self.body).unwrap_or_else(|error| panic!("{error}: {self:?}"))
     }
@@ -83,13 +83,13 @@ impl Answer {
     }
 
     /// The index that the answer reflects.
-    pub(crate) fn index(&self) -> u64 {
+    pub(crate) fn raft_index(&self) -> u64 {
         self.header("raft-index").unwrap().parse().unwrap()
     }
 }
 
 /// The target that an address means which the answer to `target` has named: a file beside it.
-pub(crate) fn beside(target: &str, named: &str) -> String {
+pub(crate) fn resolve_relative(target: &str, named: &str) -> String {
     let path = target.split('?').next().unwrap();
     format!("{}/{named}", path.rsplit_once('/').unwrap().0)
 }
@@ -102,19 +102,19 @@ impl Client {
         target: &str,
         headers: &[(&str, &str)],
         body: impl Into<Bytes>,
-    ) -> Answer {
-        let answer = self.send_patiently(method, target, headers, body.into());
-        let answer = tokio::time::timeout(PATIENCE, answer).await;
-        answer.unwrap_or_else(|_| panic!("{method} {target} was not answered in {PATIENCE:?}"))
+    ) -> TestResponse {
+        let answer = self.send_without_timeout(method, target, headers, body.into());
+        let answer = tokio::time::timeout(TEST_TIMEOUT, answer).await;
+        answer.unwrap_or_else(|_| panic!("{method} {target} was not answered in {TEST_TIMEOUT:?}"))
     }
 
-    async fn send_patiently(
+    async fn send_without_timeout(
         self,
         method: &str,
         target: &str,
         headers: &[(&str, &str)],
         body: Bytes,
-    ) -> Answer {
+    ) -> TestResponse {
         let stream = TcpStream::connect(self.0).await.unwrap();
         let (mut sender, connection) =
             hyper::client::conn::http1::handshake(TokioIo::new(stream)).await.unwrap();
@@ -132,19 +132,19 @@ impl Client {
         let body = body.collect().await.unwrap().to_bytes();
         drop(sender);
         let _ = connection.await.unwrap();
-        Answer { status: head.status, headers: head.headers, body }
+        TestResponse { status: head.status, headers: head.headers, body }
     }
 
-    pub(crate) async fn get(self, target: &str) -> Answer {
+    pub(crate) async fn get(self, target: &str) -> TestResponse {
         self.send("GET", target, &[], "").await
     }
 
-    pub(crate) async fn post_json(self, target: &str, body: &str) -> Answer {
+    pub(crate) async fn post_json(self, target: &str, body: &str) -> TestResponse {
         self.send("POST", target, &[("content-type", "application/json")], body.to_owned()).await
     }
 
     /// Adds a score, which must succeed.
-    pub(crate) async fn vote(self, player: &str, score: i64) -> Answer {
+    pub(crate) async fn vote(self, player: &str, score: i64) -> TestResponse {
         let body = serde_json::json!({ "player": player, "score": score }).to_string();
         let answer = self.post_json("/add_vote", &body).await;
         assert_eq!(answer.status, StatusCode::OK, "{answer:?}");
@@ -157,7 +157,7 @@ impl Client {
     }
 
     pub(crate) async fn wait_until_ready(self) {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TEST_TIMEOUT;
         while self.get("/readyz").await.status != StatusCode::OK {
             assert!(Instant::now() < deadline, "the node did not become ready");
             tokio::time::sleep(Duration::from_millis(10)).await;

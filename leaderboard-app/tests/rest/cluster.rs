@@ -6,15 +6,15 @@ use http::StatusCode;
 use leaderboard_app::node::Node;
 use serde_json::{Value, json};
 
-use crate::client::{Client, PATIENCE, Server, settings};
+use crate::client::{Client, Server, TEST_TIMEOUT, settings};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_describes_itself_and_its_cluster() {
+async fn node_reports_cluster_status_and_health() {
     let server = Server::start().await;
     let client = server.client;
-    let index = client.vote("a", 1).await.index();
+    let index = client.vote("a", 1).await.raft_index();
     // The published status may lag behind the state for a moment.
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TEST_TIMEOUT;
     let cluster = loop {
         let cluster = client.get("/v1/cluster").await.json();
         if cluster["members"][0]["match_index"] == index {
@@ -58,7 +58,7 @@ async fn a_node_describes_itself_and_its_cluster() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn metrics_are_in_the_format_of_prometheus() {
+async fn metrics_use_prometheus_text_format() {
     let server = Server::start().await;
     server.client.vote("a", 1).await;
     let reply = server.client.get("/metrics").await;
@@ -87,7 +87,7 @@ async fn metrics_are_in_the_format_of_prometheus() {
 
 /// One member of three runs: it is alive, and reports what it cannot do.
 #[tokio::test(flavor = "multi_thread")]
-async fn without_a_majority_it_answers_and_promises_nothing() {
+async fn node_without_quorum_is_live_but_rejects_requests() {
     let directory = tempfile::tempdir().unwrap();
     let node = Node::start(settings(directory.path(), 3)).await.unwrap();
     let client = Client(node.http_address());
@@ -130,7 +130,7 @@ async fn without_a_majority_it_answers_and_promises_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_restart_brings_the_same_state_back() {
+async fn restart_restores_same_state() {
     let server = Server::start().await;
     for number in 0..20 {
         server.client.vote(&format!("p{}", number % 7), number).await;
@@ -145,7 +145,7 @@ async fn a_restart_brings_the_same_state_back() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_deleted_board_leaves_the_metrics() {
+async fn deleted_board_is_dropped_from_metrics() {
     let server = Server::start().await;
     let client = server.client;
     let path = "/v1/boards/a%22b";

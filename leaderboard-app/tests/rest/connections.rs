@@ -5,10 +5,10 @@ use std::time::Duration;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
-use crate::client::{PATIENCE, Server};
+use crate::client::{Server, TEST_TIMEOUT};
 
 /// Sends raw bytes, and reads until the connection is closed.
-async fn exchange(server: &Server, bytes: &[u8]) -> String {
+async fn send_raw(server: &Server, bytes: &[u8]) -> String {
     let mut stream = TcpStream::connect(server.client.0).await.unwrap();
     stream.write_all(bytes).await.unwrap();
     read_to_end(&mut stream).await
@@ -16,12 +16,12 @@ async fn exchange(server: &Server, bytes: &[u8]) -> String {
 
 async fn read_to_end(stream: &mut TcpStream) -> String {
     let mut answer = Vec::new();
-    tokio::time::timeout(PATIENCE, stream.read_to_end(&mut answer)).await.unwrap().unwrap();
+    tokio::time::timeout(TEST_TIMEOUT, stream.read_to_end(&mut answer)).await.unwrap().unwrap();
     String::from_utf8_lossy(&answer).into_owned()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_not_http_is_refused_and_the_node_goes_on() {
+async fn malformed_http_is_rejected_and_node_keeps_serving() {
     let server = Server::start().await;
     let digest = server.client.digest().await;
     for (bytes, expected) in [
@@ -37,31 +37,31 @@ async fn what_is_not_http_is_refused_and_the_node_goes_on() {
             "HTTP/1.1 400",
         ),
     ] {
-        let answer = exchange(&server, bytes).await;
+        let answer = send_raw(&server, bytes).await;
         assert!(answer.starts_with(expected), "{answer}");
     }
     let mut long = b"GET /livez HTTP/1.1\r\nhost: a\r\nx: ".to_vec();
     long.resize(64 << 10, b'a');
     long.extend_from_slice(b"\r\n\r\n");
-    let answer = exchange(&server, &long).await;
+    let answer = send_raw(&server, &long).await;
     assert!(answer.starts_with("HTTP/1.1 431"), "{answer}");
     assert_eq!(server.client.digest().await, digest);
     server.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_body_that_breaks_off_or_dawdles_is_no_vote() {
+async fn truncated_or_slow_body_adds_no_vote() {
     let server = Server::start().await;
     let digest = server.client.digest().await;
     let head = "POST /add_vote HTTP/1.1\r\nhost: a\r\nconnection: close\r\n\
                 content-type: application/json\r\n";
     let slow = format!("{head}request-timeout: 100ms\r\ncontent-length: 30\r\n\r\n{{\"player\"");
-    let answer = exchange(&server, slow.as_bytes()).await;
+    let answer = send_raw(&server, slow.as_bytes()).await;
     assert!(answer.starts_with("HTTP/1.1 408"), "{answer}");
     assert!(answer.contains(r#""code":"slow_request","outcome":"not_applied","retry":"safe""#));
 
     let broken = format!("{head}transfer-encoding: chunked\r\n\r\n5\r\n{{\"pla\r\nnot a chunk\r\n");
-    let answer = exchange(&server, broken.as_bytes()).await;
+    let answer = send_raw(&server, broken.as_bytes()).await;
     assert!(answer.starts_with("HTTP/1.1 400"), "{answer}");
 
     let mut endless = format!("{head}transfer-encoding: chunked\r\n\r\n").into_bytes();
@@ -70,7 +70,7 @@ async fn a_body_that_breaks_off_or_dawdles_is_no_vote() {
         endless.resize(endless.len() + 0x10000, b' ');
         endless.extend_from_slice(b"\r\n");
     }
-    let answer = exchange(&server, &endless).await;
+    let answer = send_raw(&server, &endless).await;
     assert!(answer.starts_with("HTTP/1.1 413"), "{answer}");
 
     let mut stream = TcpStream::connect(server.client.0).await.unwrap();
@@ -82,7 +82,7 @@ async fn a_body_that_breaks_off_or_dawdles_is_no_vote() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn idle_and_slow_heads_are_cut_off_and_make_room() {
+async fn stalled_request_head_frees_connection_slot() {
     let directory = tempfile::tempdir().unwrap();
     let server = Server::start_in(directory, |settings| {
         settings.connections_max = 2;
@@ -105,7 +105,7 @@ async fn idle_and_slow_heads_are_cut_off_and_make_room() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_does_not_read_the_answers_makes_room() {
+async fn non_reading_client_frees_connection_slot() {
     let directory = tempfile::tempdir().unwrap();
     let server = Server::start_in(directory, |settings| {
         settings.connections_max = 1;
@@ -127,7 +127,7 @@ async fn who_does_not_read_the_answers_makes_room() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_client_has_only_so_many_connections() {
+async fn per_client_connection_limit_is_enforced() {
     const EACH: u32 = 30;
     let directory = tempfile::tempdir().unwrap();
     let server = Server::start_in(directory, |settings| {
@@ -138,7 +138,7 @@ async fn a_client_has_only_so_many_connections() {
         let mut stream = TcpStream::connect(server.client.0).await.unwrap();
         // A connection beyond the limit is closed, or reset if the client has sent something.
         let _ = stream.write_all(b"GET /livez HTTP/1.1\r\nhost: a\r\n\r\n").await;
-        let answer = tokio::time::timeout(PATIENCE, stream.read(&mut [0; 4096])).await;
+        let answer = tokio::time::timeout(TEST_TIMEOUT, stream.read(&mut [0; 4096])).await;
         matches!(answer.unwrap(), Ok(1..)).then_some(stream)
     };
     let mut open = Vec::new();
@@ -148,7 +148,7 @@ async fn a_client_has_only_so_many_connections() {
     }
     assert!(!open.is_empty());
     drop(open);
-    let deadline = std::time::Instant::now() + PATIENCE;
+    let deadline = std::time::Instant::now() + TEST_TIMEOUT;
     while serve().await.is_none() {
         assert!(std::time::Instant::now() < deadline, "no place is given back");
     }
@@ -156,7 +156,7 @@ async fn a_client_has_only_so_many_connections() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn one_connection_serves_many_requests_and_closes_when_the_node_stops() {
+async fn keep_alive_connection_is_reused_until_shutdown() {
     let server = Server::start().await;
     let mut stream = TcpStream::connect(server.client.0).await.unwrap();
     let request = b"POST /add_vote?player=a HTTP/1.1\r\nhost: a\r\ncontent-length: 0\r\n\r\n";
@@ -166,7 +166,7 @@ async fn one_connection_serves_many_requests_and_closes_when_the_node_stops() {
         let total = format!(r#"{{"player":"a","score":{number},"rank":1,"#);
         while !answers.contains(&total) {
             let mut part = [0; 1024];
-            let read = tokio::time::timeout(PATIENCE, stream.read(&mut part));
+            let read = tokio::time::timeout(TEST_TIMEOUT, stream.read(&mut part));
             let read = read.await.unwrap().unwrap();
             assert_ne!(read, 0, "closed after {answers}");
             answers.push_str(std::str::from_utf8(&part[..read]).unwrap());
@@ -179,7 +179,7 @@ async fn one_connection_serves_many_requests_and_closes_when_the_node_stops() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_client_that_has_closed_its_half_gets_the_answer() {
+async fn half_closed_connection_receives_response() {
     let server = Server::start().await;
     let mut stream = TcpStream::connect(server.client.0).await.unwrap();
     stream.write_all(b"POST /add_vote?player=a HTTP/1.1\r\nhost: a\r\n\r\n").await.unwrap();
@@ -190,7 +190,7 @@ async fn a_client_that_has_closed_its_half_gets_the_answer() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn small_rules_of_http_are_kept() {
+async fn http_edge_cases_get_expected_status() {
     let server = Server::start().await;
     let many = format!("GET /livez HTTP/1.1\r\nhost: a\r\n{}\r\n", "a: b\r\n".repeat(100));
     let extended = "POST /add_vote HTTP/1.1\r\nhost: a\r\nconnection: close\r\n\
@@ -208,7 +208,7 @@ async fn small_rules_of_http_are_kept() {
             "accept-patch: application/json",
         ),
     ] {
-        let answer = exchange(&server, request.as_bytes()).await;
+        let answer = send_raw(&server, request.as_bytes()).await;
         let begins = answer.starts_with(&format!("HTTP/1.1 {status}"));
         assert!(begins && answer.contains(part), "{request}: {answer}");
     }

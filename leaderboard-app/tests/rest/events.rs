@@ -7,15 +7,15 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use crate::client::{Client, PATIENCE, Server};
+use crate::client::{Client, Server, TEST_TIMEOUT};
 
 /// A client that listens to the events of a node.
-struct Listener {
+struct EventSubscriber {
     stream: TcpStream,
     heard: String,
 }
 
-impl Listener {
+impl EventSubscriber {
     async fn start(client: Client, headers: &str) -> Self {
         let mut stream = TcpStream::connect(client.0).await.unwrap();
         let request = format!("GET /v1/cluster/events HTTP/1.1\r\nhost: a\r\n{headers}\r\n");
@@ -24,7 +24,7 @@ impl Listener {
     }
 
     /// Listens until the stream has contained `words`. Returns false if the stream ends first.
-    async fn hears(&mut self, words: &str) -> bool {
+    async fn wait_for_text(&mut self, words: &str) -> bool {
         let listening = async {
             let mut buffer = [0; 4096];
             // Each message is one chunk, which ends like this.
@@ -36,7 +36,7 @@ impl Listener {
             }
             true
         };
-        let heard = timeout(PATIENCE, listening).await;
+        let heard = timeout(TEST_TIMEOUT, listening).await;
         heard.unwrap_or_else(|_| panic!("waited too long for {words}"))
     }
 
@@ -54,10 +54,10 @@ impl Listener {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_listens_hears_what_was_and_what_comes_until_the_node_stops() {
+async fn event_stream_sends_past_and_new_events_until_shutdown() {
     let server = Server::start().await;
-    let mut early = Listener::start(server.client, "").await;
-    assert!(early.hears("\"role\":\"leader\"").await);
+    let mut early = EventSubscriber::start(server.client, "").await;
+    assert!(early.wait_for_text("\"role\":\"leader\"").await);
     assert!(early.heard.contains("content-type: text/event-stream"), "{}", early.heard);
     let events = early.events();
     let last = events.last().unwrap();
@@ -66,12 +66,13 @@ async fn who_listens_hears_what_was_and_what_comes_until_the_node_stops() {
     assert!(numbers.iter().copied().eq(1..=numbers.len() as u64), "{numbers:?}");
 
     // A client that reconnects gets only new events.
-    let mut late = Listener::start(server.client, &format!("last-event-id: {}\r\n", last.0)).await;
+    let mut late =
+        EventSubscriber::start(server.client, &format!("last-event-id: {}\r\n", last.0)).await;
     let learner = r#"{"id":2,"raft":"127.0.0.1:1","learner":true}"#;
     let added = server.client.post_json("/v1/cluster/members", learner).await;
     assert_eq!(added.status, 200, "{added:?}");
     for listener in [&mut early, &mut late] {
-        assert!(listener.hears("event: membership_changed\n").await);
+        assert!(listener.wait_for_text("event: membership_changed\n").await);
     }
     let first = late.events().remove(0).1;
     assert_eq!(first["number"], *numbers.last().unwrap() + 1, "{}", late.heard);
@@ -83,5 +84,8 @@ async fn who_listens_hears_what_was_and_what_comes_until_the_node_stops() {
     let begin = Instant::now();
     server.stop().await;
     assert!(begin.elapsed().as_millis() < 4000, "listeners keep no node from stopping");
-    assert!(!early.hears("what nobody says").await && !late.hears("what nobody says").await);
+    assert!(
+        !early.wait_for_text("what nobody says").await
+            && !late.wait_for_text("what nobody says").await
+    );
 }

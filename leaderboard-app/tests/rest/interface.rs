@@ -43,7 +43,7 @@ use raft_grpc::{
 
 /// A program can use the state machine without a cluster.
 #[test]
-fn the_state_can_be_used_by_itself() {
+fn state_machine_works_without_cluster() {
     let mut state = Leaderboard::with_limits(Limits::default());
     let vote = AddVote {
         board: BoardId::default(),
@@ -62,7 +62,7 @@ fn the_state_can_be_used_by_itself() {
 
 /// A program may name all fields, so the struct can have no new ones: see `Protection`.
 #[test]
-fn settings_have_the_fields_that_they_always_had() {
+fn node_settings_fields_are_stable() {
     let directory = tempfile::tempdir().unwrap();
     let before = crate::client::settings(directory.path(), 1);
     let settings = NodeSettings {

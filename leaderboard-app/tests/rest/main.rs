@@ -2,32 +2,32 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking, its helpers too")]
 
 mod access;
+mod admin;
 mod bad_input;
 mod boards;
 mod client;
 mod cluster;
 mod connections;
+mod consistency;
+mod early_response;
 mod events;
-mod files;
-mod follower;
-mod freshness;
 #[path = "../common/hostile.rs"]
 mod hostile;
+mod import_export;
 mod interface;
 mod memory;
 mod openapi;
-mod operations;
 mod page;
+mod ranges;
 mod rankings;
 mod slow;
 #[path = "../common/slow.rs"]
 mod slow_clients;
 mod smuggling;
 mod stream;
+mod subscriber;
 mod telemetry;
 mod tls;
 #[path = "../common/tls_client.rs"]
 mod tls_client;
-mod unread;
 mod votes;
-mod windows;

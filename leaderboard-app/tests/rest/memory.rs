@@ -8,16 +8,16 @@ use leaderboard_app::node::{Node, NodeSettings};
 use raft_grpc::NodeId;
 use serde_json::{Value, json};
 
-use crate::client::{Answer, Client, PATIENCE, Server, settings};
+use crate::client::{Client, Server, TEST_TIMEOUT, TestResponse, settings};
 
 const LIMIT: u64 = 2 << 20;
 
-fn small(settings: &mut NodeSettings) {
+fn set_memory_limit(settings: &mut NodeSettings) {
     settings.protection.memory_max = Some(LIMIT);
 }
 
 /// Sends a request such as `PUT /path {}`.
-async fn send(client: Client, request: &str, key: Option<&str>) -> Answer {
+async fn send(client: Client, request: &str, key: Option<&str>) -> TestResponse {
     let mut words = request.splitn(3, ' ');
     let [method, target, body] = [(); 3].map(|()| words.next().unwrap_or_default());
     let kind = if target.ends_with("import") { "text/csv" } else { "application/json" };
@@ -26,15 +26,15 @@ async fn send(client: Client, request: &str, key: Option<&str>) -> Answer {
     client.send(method, target, &headers, body.to_owned()).await
 }
 
-async fn succeeds(client: Client, request: &str, key: Option<&str>) -> Answer {
+async fn send_ok(client: Client, request: &str, key: Option<&str>) -> TestResponse {
     let answer = send(client, request, key).await;
     assert!(answer.status.is_success(), "{request}: {answer:?}");
     answer
 }
 
 /// Adds players to the new board `b` until they are refused.
-async fn fill(client: Client) {
-    succeeds(client, "PUT /v1/boards/b {}", None).await;
+async fn fill_memory(client: Client) {
+    send_ok(client, "PUT /v1/boards/b {}", None).await;
     for round in 0..100 {
         let score = |number| json!({ "player": format!("p{round}-{number}"), "score": 1 });
         let body = json!({ "scores": (0..500).map(score).collect::<Vec<_>>() });
@@ -46,8 +46,8 @@ async fn fill(client: Client) {
     panic!("the memory has no bound");
 }
 
-async fn wait_for(client: Client, field: &str, value: Value) {
-    let deadline = Instant::now() + PATIENCE;
+async fn wait_for_memory_field(client: Client, field: &str, value: Value) {
+    let deadline = Instant::now() + TEST_TIMEOUT;
     while client.get("/v1/cluster").await.json()["memory"][field] != value {
         assert!(Instant::now() < deadline, "{field} is not {value}");
         tokio::time::sleep(Duration::from_millis(10)).await;
@@ -65,15 +65,15 @@ const GROWING: [&str; 7] = [
 ];
 
 #[tokio::test(flavor = "multi_thread")]
-async fn full_memory_refuses_only_growth_until_a_board_is_deleted() {
-    let server = Server::start_in(tempfile::tempdir().unwrap(), small).await;
-    succeeds(server.client, r#"PUT /v1/boards/top {"capacity":1}"#, None).await;
-    succeeds(server.client, r#"POST /v1/boards/top/scores {"player":"a","score":1}"#, None).await;
+async fn full_memory_rejects_only_growth_until_board_deletion() {
+    let server = Server::start_in(tempfile::tempdir().unwrap(), set_memory_limit).await;
+    send_ok(server.client, r#"PUT /v1/boards/top {"capacity":1}"#, None).await;
+    send_ok(server.client, r#"POST /v1/boards/top/scores {"player":"a","score":1}"#, None).await;
     server.client.vote("voter", 1).await;
-    fill(server.client).await;
-    let server = Server::start_in(server.stop().await, small).await;
+    fill_memory(server.client).await;
+    let server = Server::start_in(server.stop().await, set_memory_limit).await;
     let client = server.client;
-    wait_for(client, "full", json!(true)).await;
+    wait_for_memory_field(client, "full", json!(true)).await;
     for request in GROWING {
         let answer = send(client, request, Some("k")).await;
         assert_eq!(answer.status, StatusCode::INSUFFICIENT_STORAGE, "{request}: {answer:?}");
@@ -92,33 +92,33 @@ async fn full_memory_refuses_only_growth_until_a_board_is_deleted() {
         "DELETE /v1/players/p0-3",
         "DELETE /v1/boards/b",
     ] {
-        succeeds(client, request, None).await;
+        send_ok(client, request, None).await;
     }
-    succeeds(client, GROWING[0], Some("k")).await;
-    wait_for(client, "full", json!(false)).await;
+    send_ok(client, GROWING[0], Some("k")).await;
+    wait_for_memory_field(client, "full", json!(false)).await;
     server.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn retry_of_an_applied_write_at_full_memory_is_replayed() {
-    let server = Server::start_in(tempfile::tempdir().unwrap(), small).await;
+async fn applied_write_is_replayed_at_full_memory() {
+    let server = Server::start_in(tempfile::tempdir().unwrap(), set_memory_limit).await;
     let client = server.client;
     let several = r#"POST /v1/boards/default/scores {"scores":[{"player":"new","score":1},{"player":"n","score":1}]}"#;
     let writes = [(GROWING[0], "vote"), (several, "several")];
     for (request, key) in writes {
-        succeeds(client, request, Some(key)).await;
+        send_ok(client, request, Some(key)).await;
     }
-    succeeds(client, "DELETE /v1/players/new", None).await;
-    fill(client).await;
+    send_ok(client, "DELETE /v1/players/new", None).await;
+    fill_memory(client).await;
     for (request, key) in writes {
-        let again = succeeds(client, request, Some(key)).await;
+        let again = send_ok(client, request, Some(key)).await;
         assert_eq!(again.header("idempotency-replayed"), Some("true"));
     }
     server.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn large_updates_under_endless_keys_are_refused_and_other_writes_are_not() {
+async fn full_key_table_rejects_only_large_keyed_batches() {
     let tiny = |settings: &mut NodeSettings| settings.protection.memory_max = Some(LIMIT / 2);
     let server = Server::start_in(tempfile::tempdir().unwrap(), tiny).await;
     let scores = vec![json!({ "player": "a", "score": 1 }); 1000];
@@ -132,15 +132,15 @@ async fn large_updates_under_endless_keys_are_refused_and_other_writes_are_not()
     assert!(refused["detail"].as_str().unwrap().contains("idempotency keys"), "{refused}");
     assert!(refused["detail"].as_str().unwrap().contains("at most 20 scores"), "{refused}");
     let small = format!("POST /v1/boards/default/scores {}", json!({ "scores": scores[..20] }));
-    succeeds(server.client, &small, Some("small")).await;
-    succeeds(server.client, &update, Some("k0")).await;
-    succeeds(server.client, &update, None).await;
-    succeeds(server.client, "DELETE /v1/players/a", Some("last")).await;
+    send_ok(server.client, &small, Some("small")).await;
+    send_ok(server.client, &update, Some("k0")).await;
+    send_ok(server.client, &update, None).await;
+    send_ok(server.client, "DELETE /v1/players/a", Some("last")).await;
     server.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn smallest_limit_of_the_members_holds_at_every_node() {
+async fn smallest_member_memory_limit_applies_cluster_wide() {
     let directories = [(); 2].map(|()| tempfile::tempdir().unwrap());
     let ports = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
     let addresses: [SocketAddr; 2] = ports.map(|port| port.local_addr().unwrap());
@@ -156,8 +156,8 @@ async fn smallest_limit_of_the_members_holds_at_every_node() {
     let (large, small) = tokio::join!(start(0, 1 << 30), start(1, LIMIT));
     let client = Client(large.http_address());
     client.wait_until_ready().await;
-    wait_for(client, "max_bytes", json!(LIMIT)).await;
-    fill(client).await;
+    wait_for_memory_field(client, "max_bytes", json!(LIMIT)).await;
+    fill_memory(client).await;
     large.stop().await.unwrap();
     small.stop().await.unwrap();
 }

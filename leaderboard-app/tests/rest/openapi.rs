@@ -7,7 +7,7 @@ use http::StatusCode;
 use crate::client::Server;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn each_path_takes_the_methods_that_are_described() {
+async fn allowed_methods_match_openapi_document() {
     let server = Server::start().await;
     let document = server.client.get("/openapi.json").await.json();
     assert_eq!(document["openapi"], "3.1.0");

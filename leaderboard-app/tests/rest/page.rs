@@ -5,7 +5,7 @@ use http::StatusCode;
 use crate::client::Server;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_page_is_served_under_a_strict_policy_and_cached_by_content() {
+async fn static_files_have_strict_csp_and_etag() {
     let server = Server::start().await;
     let client = server.client;
     for (path, media_type) in [

@@ -3,17 +3,17 @@
 use http::StatusCode;
 use serde_json::{Value, json};
 
-use crate::client::{Client, Server, beside};
+use crate::client::{Client, Server, resolve_relative};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_top_is_ranked_and_bounded() {
+async fn top_n_scores_are_ordered_and_limited() {
     let server = Server::start().await;
     let client = server.client;
     let empty = client.get("/top_n_scores").await;
     assert_eq!((empty.status, &*empty.body), (StatusCode::OK, &b"[]"[..]));
     let mut last = 0;
     for (player, score) in [("first", 5), ("second", 5), ("best", 9), ("least", -1)] {
-        last = client.vote(player, score).await.index();
+        last = client.vote(player, score).await.raft_index();
     }
     let answer = client.get("/top_n_scores?n=3").await;
     let expected = r#"[{"rank":1,"player":"best","score":9},{"rank":2,"player":"first","score":5},{"rank":3,"player":"second","score":5}]"#;
@@ -21,7 +21,7 @@ async fn the_top_is_ranked_and_bounded() {
     assert_eq!(answer.header("content-type"), Some("application/json"));
     assert_eq!(answer.header("consistency"), Some("linearizable"));
     assert_eq!(answer.header("raft-node"), Some("1"));
-    assert!(answer.index() >= last && answer.header("raft-term").is_some());
+    assert!(answer.raft_index() >= last && answer.header("raft-term").is_some());
 
     for number in 0..12 {
         client.vote(&format!("p{number}"), 1).await;
@@ -36,7 +36,7 @@ async fn the_top_is_ranked_and_bounded() {
 }
 
 /// Follows the `Link` headers from a page to the last one.
-async fn pages_from(client: Client, mut target: String) -> Vec<Vec<Value>> {
+async fn fetch_all_pages(client: Client, mut target: String) -> Vec<Vec<Value>> {
     let mut pages = Vec::new();
     loop {
         let answer = client.get(&target).await;
@@ -44,12 +44,12 @@ async fn pages_from(client: Client, mut target: String) -> Vec<Vec<Value>> {
         pages.push(answer.json().as_array().unwrap().clone());
         let Some(link) = answer.header("link") else { return pages };
         let next = link.strip_prefix('<').unwrap().strip_suffix(">; rel=\"next\"").unwrap();
-        target = beside(&target, next);
+        target = resolve_relative(&target, next);
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn pages_follow_each_other_without_gap_or_repeat() {
+async fn pagination_has_no_gaps_or_duplicates() {
     let server = Server::start().await;
     let client = server.client;
     for number in 0..25 {
@@ -60,7 +60,7 @@ async fn pages_follow_each_other_without_gap_or_repeat() {
     let whole = whole.json().as_array().unwrap().clone();
     assert_eq!(whole.len(), 25);
     for limit in [1, 7, 24, 25] {
-        let pages = pages_from(client, format!("/player_rankings?limit={limit}")).await;
+        let pages = fetch_all_pages(client, format!("/player_rankings?limit={limit}")).await;
         assert!(pages.iter().rev().skip(1).all(|page| page.len() == limit));
         assert_eq!(pages.concat(), whole, "limit {limit}");
     }
@@ -70,7 +70,7 @@ async fn pages_follow_each_other_without_gap_or_repeat() {
     let first = client.get("/player_rankings?limit=5").await;
     let moved = first.json()[4]["player"].as_str().unwrap().to_owned();
     let next = first.header("link").unwrap().split(['<', '>']).nth(1).unwrap();
-    let next = beside("/player_rankings", next);
+    let next = resolve_relative("/player_rankings", next);
     client.vote(&moved, 50).await;
     let second = client.get(&next).await.json();
     assert_eq!(second[0]["player"], whole[5]["player"]);
@@ -79,7 +79,7 @@ async fn pages_follow_each_other_without_gap_or_repeat() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn one_player_is_found_or_404() {
+async fn player_lookup_returns_rank_or_404() {
     let server = Server::start().await;
     let client = server.client;
     client.vote("a b/ü", 3).await;
@@ -90,6 +90,6 @@ async fn one_player_is_found_or_404() {
     assert_eq!(missing.status, StatusCode::NOT_FOUND);
     assert_eq!(missing.json()["code"], "unknown_player");
     assert_eq!(missing.json()["leader"], json!(1));
-    assert!(missing.index() > 0, "unknown as of an index");
+    assert!(missing.raft_index() > 0, "unknown as of an index");
     server.stop().await;
 }

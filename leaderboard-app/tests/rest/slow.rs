@@ -5,11 +5,11 @@ use std::time::Duration;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
-use crate::client::{PATIENCE, Server};
-use crate::slow_clients::{crowd, trickle};
+use crate::client::{Server, TEST_TIMEOUT};
+use crate::slow_clients::{open_idle_connections, send_slowly};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_byte_now_and_then_does_not_keep_a_connection() {
+async fn slowly_sent_request_times_out() {
     let server = Server::start_in(tempfile::tempdir().unwrap(), |settings| {
         settings.head_timeout = Duration::from_millis(500);
     })
@@ -17,12 +17,12 @@ async fn a_byte_now_and_then_does_not_keep_a_connection() {
     let address = server.client.0;
     let digest = server.client.digest().await;
     let vote = "POST /add_vote?player=a HTTP/1.1\r\nhost: a\r\n";
-    let head = trickle(address, vote);
+    let head = send_slowly(address, vote);
     let length = format!("{vote}request-timeout: 500ms\r\ncontent-length: 99999\r\n\r\n");
-    let body = trickle(address, &length);
+    let body = send_slowly(address, &length);
     let chunks =
         format!("{vote}request-timeout: 500ms\r\ntransfer-encoding: chunked\r\n\r\nffff\r\n");
-    let chunks = trickle(address, &chunks);
+    let chunks = send_slowly(address, &chunks);
     let (head, body, chunks) = tokio::join!(head, body, chunks);
     assert!(head.is_empty() || head.starts_with("HTTP/1.1 408"), "{head}");
     assert!(body.starts_with("HTTP/1.1 408"), "{body}");
@@ -32,7 +32,7 @@ async fn a_byte_now_and_then_does_not_keep_a_connection() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_silent_crowd_makes_room_and_who_is_served_stays() {
+async fn idle_connections_are_evicted_but_streams_stay() {
     let server = Server::start_in(tempfile::tempdir().unwrap(), |settings| {
         settings.connections_max = 20;
         // The timeout for request heads must not be what closes the silent connections.
@@ -42,7 +42,7 @@ async fn a_silent_crowd_makes_room_and_who_is_served_stays() {
     let mut events = TcpStream::connect(server.client.0).await.unwrap();
     events.write_all(b"GET /v1/boards/default/stream HTTP/1.1\r\nhost: a\r\n\r\n").await.unwrap();
     assert_ne!(events.read(&mut [0; 1]).await.unwrap(), 0);
-    let silent = crowd(server.client.0, 100).await;
+    let silent = open_idle_connections(server.client.0, 100).await;
     // This request waits behind the silent connections, and gets its turn.
     assert!(server.client.get("/livez").await.status.is_success());
     // The event stream is still open.
@@ -53,7 +53,7 @@ async fn a_silent_crowd_makes_room_and_who_is_served_stays() {
             assert_ne!(events.read_buf(&mut heard).await.unwrap(), 0, "the stream was cut off");
         }
     };
-    tokio::time::timeout(PATIENCE, hearing).await.unwrap();
+    tokio::time::timeout(TEST_TIMEOUT, hearing).await.unwrap();
     drop(silent);
     server.stop().await;
 }

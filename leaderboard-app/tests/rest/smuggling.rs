@@ -5,30 +5,30 @@ use std::net::SocketAddr;
 
 use leaderboard_app::balancer::{Balancer, BalancerConfig};
 
-use crate::client::{Client, PATIENCE, Server};
-use crate::hostile::{Fate, HIDDEN, Hostile, requests};
+use crate::client::{Client, Server, TEST_TIMEOUT};
+use crate::hostile::{ExpectedHandling, HIDDEN, SmugglingCase, smuggling_cases};
 
-async fn nothing_hidden_is_carried_out(asked: SocketAddr, server: &Server) {
+async fn assert_no_smuggling(asked: SocketAddr, server: &Server) {
     let digest = server.client.digest().await;
-    for hostile in requests() {
+    for hostile in smuggling_cases() {
         let expected = match hostile.fate {
-            Fate::Refused(status) => vec![status],
+            ExpectedHandling::Refused(status) => vec![status],
             // The body is not valid JSON.
-            Fate::Whole => vec![400, 200],
+            ExpectedHandling::ReadAsBody => vec![400, 200],
         };
         assert_eq!(hostile.send(asked).await, expected, "{hostile:?}");
         assert_eq!(server.client.digest().await, digest, "it changed something: {hostile:?}");
     }
     // The hidden request must work by itself, or the test would prove nothing.
-    let alone = Hostile { bytes: HIDDEN.to_owned(), fate: Fate::Whole };
+    let alone = SmugglingCase { bytes: HIDDEN.to_owned(), fate: ExpectedHandling::ReadAsBody };
     assert_eq!(alone.send(asked).await, [200, 200]);
     assert_ne!(server.client.digest().await, digest);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nothing_hidden_is_carried_out_by_a_node() {
+async fn node_executes_no_smuggled_request() {
     let server = Server::start().await;
-    nothing_hidden_is_carried_out(server.client.0, &server).await;
+    assert_no_smuggling(server.client.0, &server).await;
     // A client behind another proxy gets no trunk either.
     let upgrade =
         [("connection", "upgrade"), ("upgrade", "leaderboard-trunk/1"), ("via", "1.1 proxy")];
@@ -37,15 +37,15 @@ async fn nothing_hidden_is_carried_out_by_a_node() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nothing_hidden_gets_through_a_balancer() {
+async fn balancer_forwards_no_smuggled_request() {
     let server = Server::start().await;
     let mut config =
         BalancerConfig::new("127.0.0.1:0".parse().unwrap(), vec![server.client.0.into()]);
     // A slow probe on a busy machine must not mark the node as down.
-    config.probe_timeout = PATIENCE;
+    config.probe_timeout = TEST_TIMEOUT;
     let (address, serving) = Balancer::bind(config).await.unwrap().serve(std::future::pending());
     let serving = tokio::spawn(serving);
-    nothing_hidden_is_carried_out(address, &server).await;
+    assert_no_smuggling(address, &server).await;
     // The balancer passes on no request for a trunk, which only it may open.
     let upgrade = [("connection", "upgrade"), ("upgrade", "leaderboard-trunk/1")];
     let answer = Client(address).send("GET", "/v1/trunk", &upgrade, "").await;

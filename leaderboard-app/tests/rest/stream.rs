@@ -15,23 +15,23 @@ use raft_grpc::{LogIndex, LogPosition, NodeConfig, NodeId, RaftHandle, Term, Tim
 use serde_json::json;
 use tokio::sync::oneshot;
 
-use crate::client::{Client, PATIENCE, Server};
-use crate::follower::{Follower, PAUSE};
+use crate::client::{Client, Server, TEST_TIMEOUT};
+use crate::subscriber::{PAUSE, Subscriber};
 
 const DEFAULT: &str = "/v1/boards/default/stream";
 
-async fn follow(client: Client, target: &str) -> Follower {
-    Follower::start(client.0, target, None).await.unwrap()
+async fn subscribe(client: Client, target: &str) -> Subscriber {
+    Subscriber::start(client.0, target, None).await.unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_list_comes_first_and_then_what_changes() {
+async fn stream_sends_snapshot_then_deltas_and_bookmarks() {
     let server = Server::start().await;
     for (player, score) in [("a", 1), ("b", 2), ("c", 3)] {
         server.client.vote(player, score).await;
     }
-    let mut follower = follow(server.client, &format!("{DEFAULT}?n=2")).await;
-    let first = follower.next().await.unwrap();
+    let mut follower = subscribe(server.client, &format!("{DEFAULT}?n=2")).await;
+    let first = follower.next_event().await.unwrap();
     let rows =
         json!([{"rank": 1, "player": "c", "score": 3}, {"rank": 2, "player": "b", "score": 2}]);
     let index = first.id.unwrap();
@@ -45,22 +45,22 @@ async fn the_list_comes_first_and_then_what_changes() {
     assert!(listeners.parse::<f64>().unwrap() >= 1.0, "{listeners}");
 
     let index = server.client.vote("a", 9).await.json()["index"].as_u64().unwrap();
-    let second = follower.next().await.unwrap();
+    let second = follower.next_event().await.unwrap();
     let arrival = json!([{"at": 0, "player": "a", "score": 10}]);
     assert_eq!(second.data, json!({"index": index, "gone": ["b"], "rows": arrival}));
 
     // After some seconds without changes, the node sends a bookmark.
-    let third = follower.next().await.unwrap();
+    let third = follower.next_event().await.unwrap();
     assert_eq!((&*third.name, third.data), ("bookmark", json!({"index": index, "leader": 1})));
 
     let begin = Instant::now();
     server.stop().await;
     assert!(begin.elapsed().as_millis() < 4000, "who follows a board keeps no node from stopping");
-    assert!(follower.next().await.is_none());
+    assert!(follower.next_event().await.is_none());
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_cannot_be_followed_is_refused() {
+async fn invalid_or_excess_subscriptions_are_rejected() {
     let directory = tempfile::tempdir().unwrap();
     let server = Server::start_in(directory, |settings| settings.connections_max = 8).await;
     for (target, status, code) in [
@@ -85,15 +85,15 @@ async fn what_cannot_be_followed_is_refused() {
     assert_eq!(server.client.send("GET", DEFAULT, &headers, "").await.status, 400);
     let mut followers = Vec::new();
     for _ in 0..6 {
-        followers.push(follow(server.client, DEFAULT).await);
+        followers.push(subscribe(server.client, DEFAULT).await);
     }
-    let Err((status, headers)) = Follower::start(server.client.0, DEFAULT, None).await else {
+    let Err((status, headers)) = Subscriber::start(server.client.0, DEFAULT, None).await else {
         panic!("two connections stay for others");
     };
     assert_eq!((status.as_u16(), &headers["retry-after"]), (503, &"1".parse().unwrap()));
     drop(followers.pop());
-    let deadline = Instant::now() + PATIENCE;
-    while Follower::start(server.client.0, DEFAULT, None).await.is_err() {
+    let deadline = Instant::now() + TEST_TIMEOUT;
+    while Subscriber::start(server.client.0, DEFAULT, None).await.is_err() {
         assert!(Instant::now() < deadline, "a place is free again");
         // The node notices that a client has left when it writes to it.
         server.client.vote("a", 1).await;
@@ -105,7 +105,7 @@ async fn propose(raft: &RaftHandle<Leaderboard>, change: &Change<'_>) -> u64 {
     raft.propose(change.encode(None)).await.unwrap().position.index.0
 }
 
-fn set(season: Option<&str>) -> Change<'static> {
+fn set_board(season: Option<&str>) -> Change<'static> {
     let season = Some(season.map(|name| SeasonName::new(name).unwrap()));
     let rules = RulesChange { season, ..RulesChange::default() };
     Change::SetBoard { board: "b", presence: Presence::Either, rules }
@@ -117,52 +117,52 @@ fn submit<'a>(board: &'a str, player: &'a str, score: i64) -> Change<'a> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_season_goes_over_into_the_next_and_a_board_ends() {
+async fn stream_resyncs_on_season_rollover_and_board_deletion() {
     let server = Server::start().await;
     let raft = server.node.raft();
-    propose(raft, &set(Some("spring"))).await;
+    propose(raft, &set_board(Some("spring"))).await;
     propose(raft, &submit("b", "a", 5)).await;
     let target = |season| format!("/v1/boards/b/stream?season={season}");
-    let mut current = follow(server.client, &target("current")).await;
-    let mut spring = follow(server.client, &target("spring")).await;
+    let mut current = subscribe(server.client, &target("current")).await;
+    let mut spring = subscribe(server.client, &target("spring")).await;
     for follower in [&mut current, &mut spring] {
-        assert_eq!(follower.next().await.unwrap().data["season"], "spring");
+        assert_eq!(follower.next_event().await.unwrap().data["season"], "spring");
     }
     let before = current.seen;
-    propose(raft, &set(Some("summer"))).await;
+    propose(raft, &set_board(Some("summer"))).await;
     for (follower, season, ended, players) in
         [(&mut current, "summer", false, 0), (&mut spring, "spring", true, 1)]
     {
-        let resync = follower.next().await.unwrap();
+        let resync = follower.next_event().await.unwrap();
         assert_eq!((&*resync.name, resync.data), ("resync", json!({"why": "season_over"})));
-        let data = follower.next().await.unwrap().data;
+        let data = follower.next_event().await.unwrap().data;
         assert_eq!((&data["season"], &data["ended"]), (&season.into(), &ended.into()));
         assert_eq!(follower.list.len(), players);
     }
     propose(raft, &submit("b", "z", 1)).await;
-    assert_eq!(current.next().await.unwrap().name, "delta");
+    assert_eq!(current.next_event().await.unwrap().name, "delta");
 
     // A client that returns with the last season's list must not take it for the current one.
-    let late = Follower::start(server.client.0, &target("current"), before).await;
+    let late = Subscriber::start(server.client.0, &target("current"), before).await;
     let mut late = late.ok().unwrap();
-    assert_eq!(late.next().await.unwrap().data, json!({"why": "too_old"}));
-    late.next().await.unwrap();
+    assert_eq!(late.next_event().await.unwrap().data, json!({"why": "too_old"}));
+    late.next_event().await.unwrap();
     assert_eq!(late.list, [("z".to_owned(), 1)]);
 
     propose(raft, &Change::DeleteBoard { board: "b" }).await;
-    let resync = current.next().await.unwrap();
+    let resync = current.next_event().await.unwrap();
     assert_eq!((&*resync.name, resync.data), ("resync", json!({"why": "board_deleted"})));
-    assert!(current.next().await.is_none());
+    assert!(current.next_event().await.is_none());
     assert_eq!(server.client.get(&target("current")).await.status, 404);
 }
 
 /// Three nodes in this process.
-struct Cluster {
+struct TestCluster {
     nodes: Vec<Option<Node>>,
     _directory: tempfile::TempDir,
 }
 
-impl Cluster {
+impl TestCluster {
     async fn start() -> Self {
         let directory = tempfile::tempdir().unwrap();
         // Bind all of them at once, so that they differ.
@@ -195,7 +195,7 @@ impl Cluster {
 
 /// Changes scores and removes players on all nodes in turn until told to end. Returns each change
 /// with its log index.
-async fn keep_changing(
+async fn write_until_stopped(
     rafts: Vec<RaftHandle<Leaderboard>>,
     mut end: oneshot::Receiver<()>,
 ) -> BTreeMap<u64, bytes::Bytes> {
@@ -218,7 +218,10 @@ async fn keep_changing(
 }
 
 /// Checks that each list of a client is the one that the log gives at its index.
-fn check(log: &BTreeMap<u64, bytes::Bytes>, had: &BTreeMap<u64, Vec<(String, i64)>>) {
+fn assert_lists_match_log(
+    log: &BTreeMap<u64, bytes::Bytes>,
+    had: &BTreeMap<u64, Vec<(String, i64)>>,
+) {
     let mut state = Leaderboard::default();
     let mut log = log.iter().peekable();
     for (index, list) in had {
@@ -234,22 +237,22 @@ fn check(log: &BTreeMap<u64, bytes::Bytes>, had: &BTreeMap<u64, Vec<(String, i64
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_comes_back_goes_on_at_any_node_while_scores_come() {
-    let cluster = Cluster::start().await;
+async fn subscriber_resumes_on_any_node_under_load() {
+    let cluster = TestCluster::start().await;
     let (end, ended) = oneshot::channel();
     let rafts = (0..3).map(|at| cluster.node(at).raft().clone()).collect();
-    let changing = tokio::spawn(keep_changing(rafts, ended));
+    let changing = tokio::spawn(write_until_stopped(rafts, ended));
     let mut had = BTreeMap::new();
     let target = format!("{DEFAULT}?n=10");
-    let mut last = follow(Client(cluster.address(0)), &target).await;
-    last.next().await.unwrap();
+    let mut last = subscribe(Client(cluster.address(0)), &target).await;
+    last.next_event().await.unwrap();
     for hop in 1..=30 {
-        let Follower { list, seen, .. } = last;
+        let Subscriber { list, seen, .. } = last;
         had.insert(seen.unwrap(), list.clone());
-        last = Follower::start(cluster.address(hop % 3), &target, seen).await.unwrap();
+        last = Subscriber::start(cluster.address(hop % 3), &target, seen).await.unwrap();
         last.list = list;
         for _ in 0..=hop % 3 {
-            let event = last.next().await.unwrap();
+            let event = last.next_event().await.unwrap();
             assert!(["delta", "bookmark"].contains(&&*event.name), "{event:?} from {seen:?}");
             had.insert(event.id.unwrap(), last.list.clone());
         }
@@ -257,12 +260,12 @@ async fn who_comes_back_goes_on_at_any_node_while_scores_come() {
     end.send(()).unwrap();
     let log = changing.await.unwrap();
     assert!(had.len() > 30 && log.len() > 100, "{} lists, {} changes", had.len(), log.len());
-    check(&log, &had);
+    assert_lists_match_log(&log, &had);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn through_the_balancer_a_node_that_stops_is_a_connection_that_breaks() {
-    let mut cluster = Cluster::start().await;
+async fn stream_resumes_through_balancer_after_node_stops() {
+    let mut cluster = TestCluster::start().await;
     let nodes = (0..3).map(|at| cluster.address(at).into()).collect();
     let config = BalancerConfig::new(SocketAddr::from(([127, 0, 0, 1], 0)), nodes);
     let (_stop, stopped) = oneshot::channel::<()>();
@@ -270,21 +273,21 @@ async fn through_the_balancer_a_node_that_stops_is_a_connection_that_breaks() {
     let (front, serving) = balancer.serve(async { drop(stopped.await) });
     tokio::spawn(serving);
     let client = Client(front);
-    let index = |answer: crate::client::Answer| answer.json()["index"].as_u64().unwrap();
+    let index = |answer: crate::client::TestResponse| answer.json()["index"].as_u64().unwrap();
 
-    let mut follower = follow(client, DEFAULT).await;
-    follower.until(index(client.vote("a", 1).await)).await;
+    let mut follower = subscribe(client, DEFAULT).await;
+    follower.read_until_index(index(client.vote("a", 1).await)).await;
     let node: usize = follower.headers["raft-node"].to_str().unwrap().parse().unwrap();
     let stopping = tokio::spawn(cluster.nodes[node - 1].take().unwrap().stop());
-    while follower.next().await.is_some() {}
+    while follower.next_event().await.is_some() {}
     let missed = index(client.vote("b", 2).await);
 
-    let Follower { list, seen, .. } = follower;
-    let mut again = Follower::start(front, DEFAULT, seen).await.unwrap();
+    let Subscriber { list, seen, .. } = follower;
+    let mut again = Subscriber::start(front, DEFAULT, seen).await.unwrap();
     assert_ne!(again.headers["raft-node"], node.to_string());
     again.list = list;
-    assert_eq!(again.next().await.unwrap().name, "delta");
-    again.until(missed).await;
+    assert_eq!(again.next_event().await.unwrap().name, "delta");
+    again.read_until_index(missed).await;
     assert_eq!(again.list, [("b".to_owned(), 2), ("a".to_owned(), 1)]);
     stopping.await.unwrap().unwrap();
 }

@@ -5,7 +5,7 @@ use http::StatusCode;
 use crate::client::Server;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_reply_has_the_id_of_its_request() {
+async fn every_response_has_request_id() {
     let server = Server::start().await;
     let client = server.client;
     for target in ["/top_n_scores", "/v1/nothing", "/"] {
@@ -21,7 +21,7 @@ async fn every_reply_has_the_id_of_its_request() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn requests_are_counted_by_pattern_and_status() {
+async fn request_metrics_are_labeled_by_route_and_status() {
     let server = Server::start().await;
     let client = server.client;
     let key = [("idempotency-key", "once"), ("content-type", "application/json")];

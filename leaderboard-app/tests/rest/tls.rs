@@ -8,32 +8,33 @@ use leaderboard_app::node::Node;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
-use crate::client::{Client, PATIENCE, settings};
-use crate::tls_client::{ask, certify};
+use crate::client::{Client, TEST_TIMEOUT, settings};
+use crate::tls_client::{https_request, issue_certificate};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_trusts_the_authority_is_served_and_plaintext_is_told_why_not() {
+async fn tls_node_rejects_plaintext_and_reloads_certificate() {
     let directory = tempfile::tempdir().unwrap();
     let [ours, theirs] = ["ours", "theirs"].map(|name| directory.path().join(name));
-    certify(&theirs);
+    issue_certificate(&theirs);
     let mut settings = settings(&directory.path().join("data"), 1);
-    settings.protection.tls = Some(certify(&ours));
+    settings.protection.tls = Some(issue_certificate(&ours));
     settings.head_timeout = Duration::from_secs(1);
     let node = Node::start(settings).await.unwrap();
     let address = node.http_address();
 
-    let answer = ask(address, &ours, "GET /livez").await.unwrap();
+    let answer = https_request(address, &ours, "GET /livez").await.unwrap();
     assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");
-    let answer = ask(address, &ours, "GET /v1/cluster").await.unwrap();
+    let answer = https_request(address, &ours, "GET /v1/cluster").await.unwrap();
     assert!(answer.contains(&format!(r#""http":"https://{address}""#)), "{answer}");
-    let refused = ask(address, &theirs, "GET /livez").await.unwrap_err();
+    let refused = https_request(address, &theirs, "GET /livez").await.unwrap_err();
     assert!(refused.to_string().contains("certificate"), "{refused}");
 
     let exchange = async |bytes: &[u8]| {
         let mut stream = TcpStream::connect(address).await.unwrap();
         stream.write_all(bytes).await.unwrap();
         let mut answer = Vec::new();
-        let read = tokio::time::timeout(PATIENCE, stream.read_to_end(&mut answer)).await.unwrap();
+        let read =
+            tokio::time::timeout(TEST_TIMEOUT, stream.read_to_end(&mut answer)).await.unwrap();
         read.map(|_| String::from_utf8_lossy(&answer).into_owned())
     };
     let plaintext = b"POST /add_vote?player=a HTTP/1.1\r\nhost: a\r\ncontent-length: 0\r\n\r\n";
@@ -49,8 +50,8 @@ async fn who_trusts_the_authority_is_served_and_plaintext_is_told_why_not() {
     for file in ["http.pem", "http.key"] {
         std::fs::copy(theirs.join(file), ours.join(file)).unwrap();
     }
-    let deadline = Instant::now() + PATIENCE;
-    while ask(address, &theirs, "GET /livez").await.is_err() {
+    let deadline = Instant::now() + TEST_TIMEOUT;
+    while https_request(address, &theirs, "GET /livez").await.is_err() {
         assert!(Instant::now() < deadline, "the old certificate is still in use");
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
@@ -58,19 +59,19 @@ async fn who_trusts_the_authority_is_served_and_plaintext_is_told_why_not() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_balancer_speaks_tls_with_nodes_that_it_can_trust() {
+async fn balancer_uses_tls_only_with_trusted_nodes() {
     let directory = tempfile::tempdir().unwrap();
     let [ours, theirs] = ["ours", "theirs"].map(|name| directory.path().join(name));
-    certify(&theirs);
+    issue_certificate(&theirs);
     let mut settings = settings(&directory.path().join("data"), 1);
-    settings.protection.tls = Some(certify(&ours));
+    settings.protection.tls = Some(issue_certificate(&ours));
     let node = Node::start(settings).await.unwrap();
     let balance = async |node: String, ca: Option<&Path>| {
         let mut config =
             BalancerConfig::new("127.0.0.1:0".parse().unwrap(), vec![node.parse().unwrap()]);
         config.nodes_ca = ca.map(|directory| directory.join("ca.pem"));
         // A handshake may be slow on a busy machine.
-        (config.connect_timeout, config.probe_timeout) = (PATIENCE, PATIENCE);
+        (config.connect_timeout, config.probe_timeout) = (TEST_TIMEOUT, TEST_TIMEOUT);
         let balancer = Balancer::bind(config).await?;
         let (address, serving) = balancer.serve(std::future::pending());
         tokio::spawn(serving);
@@ -92,7 +93,7 @@ async fn a_balancer_speaks_tls_with_nodes_that_it_can_trust() {
         [(by_tls.clone(), Some(&*theirs), "certificate"), (address.to_string(), None, plaintext)]
     {
         let wary = balance(node, ca).await.unwrap();
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TEST_TIMEOUT;
         loop {
             let status = wary.get("/lb/status").await.json();
             let node = &status["nodes"][0];
@@ -112,11 +113,11 @@ async fn a_balancer_speaks_tls_with_nodes_that_it_can_trust() {
 }
 
 #[tokio::test]
-async fn a_certificate_that_cannot_be_used_is_named_at_the_start() {
+async fn mismatched_tls_key_fails_startup() {
     let directory = tempfile::tempdir().unwrap();
     let [ours, theirs] = ["ours", "theirs"].map(|name| directory.path().join(name));
-    let mut files = certify(&ours);
-    files.key = certify(&theirs).key;
+    let mut files = issue_certificate(&ours);
+    files.key = issue_certificate(&theirs).key;
     let mut settings = settings(&directory.path().join("data"), 1);
     settings.protection.tls = Some(files);
     let error = Node::start(settings).await.err().unwrap().to_string();

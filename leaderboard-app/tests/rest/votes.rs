@@ -3,17 +3,17 @@
 use http::StatusCode;
 use serde_json::json;
 
-use crate::client::{Answer, Client, Server};
+use crate::client::{Client, Server, TestResponse};
 
 const FORM: (&str, &str) = ("content-type", "application/x-www-form-urlencoded");
 const JSON: (&str, &str) = ("content-type", "application/json");
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_vote_is_added_and_the_reply_says_what_it_did() {
+async fn vote_response_reports_score_rank_and_index() {
     let server = Server::start().await;
     let answer = server.client.vote("alice", 10).await;
     assert_eq!(answer.header("content-type"), Some("application/json"));
-    let index = answer.index();
+    let index = answer.raft_index();
     let expected = format!(r#"{{"player":"alice","score":10,"rank":1,"index":{index}}}"#);
     assert_eq!(answer.body, expected, "fields and their order are fixed");
     assert_eq!(answer.header("raft-node"), Some("1"));
@@ -24,7 +24,7 @@ async fn a_vote_is_added_and_the_reply_says_what_it_did() {
     assert!(answer.header("raft-term").unwrap().parse::<u64>().unwrap() >= 1);
 
     let next = server.client.vote("bob", 11).await;
-    assert!(next.index() > index);
+    assert!(next.raft_index() > index);
     assert_eq!(next.json()["rank"], 1);
     assert_eq!(server.client.vote("alice", -3).await.json()["score"], 7);
     assert_eq!(server.client.vote("alice", 0).await.json()["rank"], 2);
@@ -32,7 +32,7 @@ async fn a_vote_is_added_and_the_reply_says_what_it_did() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn json_form_and_query_mean_the_same() {
+async fn json_form_and_query_votes_are_equivalent() {
     let server = Server::start().await;
     let client = server.client;
     let mut total = 0;
@@ -61,12 +61,12 @@ async fn json_form_and_query_mean_the_same() {
     server.stop().await;
 }
 
-async fn vote_with_key(client: Client, key: &str, body: &str) -> Answer {
+async fn vote_with_key(client: Client, key: &str, body: &str) -> TestResponse {
     client.send("POST", "/add_vote", &[JSON, ("idempotency-key", key)], body.to_owned()).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_same_key_counts_once_also_after_a_restart() {
+async fn keyed_vote_counts_once_across_restart() {
     let server = Server::start().await;
     let first = vote_with_key(server.client, "k1", r#"{"player":"a","score":5}"#).await;
     assert_eq!((first.status, first.header("idempotency-replayed")), (StatusCode::OK, None));
@@ -81,7 +81,7 @@ async fn the_same_key_counts_once_also_after_a_restart() {
     assert_eq!(again.status, StatusCode::OK);
     assert_eq!(again.header("idempotency-replayed"), Some("true"));
     assert_eq!(again.body, first.body, "the receipt of the first time, rank and index and all");
-    assert_eq!(again.index(), first.index());
+    assert_eq!(again.raft_index(), first.raft_index());
     assert_eq!(again.header("raft-term"), first.header("raft-term"));
 
     let other = vote_with_key(client, "k1", r#"{"player":"a","score":6}"#).await;
@@ -99,7 +99,7 @@ async fn the_same_key_counts_once_also_after_a_restart() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn many_at_once_with_the_same_key_count_once() {
+async fn concurrent_votes_with_same_key_count_once() {
     let server = Server::start().await;
     let client = server.client;
     let tasks: Vec<_> = (0..20)
@@ -120,7 +120,7 @@ async fn many_at_once_with_the_same_key_count_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_total_out_of_bounds_is_refused_and_the_refusal_is_final_for_its_key() {
+async fn overflowing_vote_is_rejected_and_rejection_replayed() {
     const MAX: i64 = 9_007_199_254_740_991;
     let server = Server::start().await;
     let client = server.client;
@@ -131,7 +131,7 @@ async fn a_total_out_of_bounds_is_refused_and_the_refusal_is_final_for_its_key()
     let problem = refused.json();
     assert_eq!(problem["code"], "score_out_of_bounds");
     assert_eq!((&problem["outcome"], &problem["retry"]), (&json!("not_applied"), &json!("never")));
-    assert!(refused.index() > 0, "the state refused it, as of an index");
+    assert!(refused.raft_index() > 0, "the state refused it, as of an index");
     assert_eq!(client.digest().await, digest);
 
     let keyed = vote_with_key(client, "k", r#"{"player":"a","score":1}"#).await;

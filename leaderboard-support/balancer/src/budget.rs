@@ -35,7 +35,7 @@ impl RetryBudgets {
         Self { reads: RetryBudget::new(percent, now), writes: RetryBudget::new(percent, now) }
     }
 
-    pub(crate) fn of(&self, is_write: bool) -> &RetryBudget {
+    pub(crate) fn for_request(&self, is_write: bool) -> &RetryBudget {
         if is_write { &self.writes } else { &self.reads }
     }
 }
@@ -50,7 +50,7 @@ pub(crate) struct RetryBudget {
 
 /// The budget at one moment.
 #[derive(Debug, PartialEq, Eq, Serialize)]
-pub(crate) struct BudgetNow {
+pub(crate) struct BudgetSnapshot {
     /// Requests of clients in the window.
     pub(crate) requests: u64,
     /// Retries in the window that counted.
@@ -84,28 +84,28 @@ impl RetryBudget {
 
     /// Counts a request of a client.
     pub(crate) fn count_request(&self, now: Instant) {
-        self.window().step(now).requests += 1;
+        self.window().advance(now).requests += 1;
     }
 
     /// Takes one retry from the budget; `false` if none is left.
     pub(crate) fn take_retry(&self, now: Instant) -> bool {
         let mut window = self.window();
-        let step = window.step(now);
+        let step = window.advance(now);
         step.retries += 1;
         let fits = window.retries() <= self.retries_max(window.requests());
         if !fits {
-            window.step(now).retries -= 1;
+            window.advance(now).retries -= 1;
             self.denied.fetch_add(1, Ordering::Relaxed);
         }
         fits
     }
 
-    pub(crate) fn look(&self, now: Instant) -> BudgetNow {
+    pub(crate) fn snapshot(&self, now: Instant) -> BudgetSnapshot {
         let mut window = self.window();
-        window.step(now);
+        window.advance(now);
         let (requests, retries) = (window.requests(), window.retries());
         let denied = self.denied.load(Ordering::Relaxed);
-        BudgetNow { requests, retries, retries_max: self.retries_max(requests), denied }
+        BudgetSnapshot { requests, retries, retries_max: self.retries_max(requests), denied }
     }
 
     fn retries_max(&self, requests: u64) -> u64 {
@@ -120,7 +120,7 @@ impl RetryBudget {
 
 impl SlidingWindow {
     /// The current step, after clearing those that have left the window.
-    fn step(&mut self, now: Instant) -> &mut StepCounts {
+    fn advance(&mut self, now: Instant) -> &mut StepCounts {
         let passed = now.saturating_duration_since(self.begun).as_secs();
         for _ in 0..passed.min(STEPS as u64) {
             self.newest = (self.newest + 1) % STEPS;
@@ -143,37 +143,37 @@ impl SlidingWindow {
 mod tests {
     use super::*;
 
-    fn retries_taken(budget: &RetryBudget, now: Instant) -> u64 {
+    fn drain_retries(budget: &RetryBudget, now: Instant) -> u64 {
         (0..100_000).take_while(|_| budget.take_retry(now)).count() as u64
     }
 
     #[test]
-    fn an_idle_balancer_may_repeat_some() {
+    fn idle_budget_allows_minimum_retries_per_window() {
         let start = Instant::now();
         let budget = RetryBudget::new(20, start);
-        assert_eq!(retries_taken(&budget, start), RETRIES_MIN);
-        assert_eq!(retries_taken(&budget, start + WINDOW - Duration::from_millis(1)), 0);
-        assert_eq!(retries_taken(&budget, start + WINDOW), RETRIES_MIN);
-        assert_eq!(budget.look(start + WINDOW).denied, 3);
+        assert_eq!(drain_retries(&budget, start), RETRIES_MIN);
+        assert_eq!(drain_retries(&budget, start + WINDOW - Duration::from_millis(1)), 0);
+        assert_eq!(drain_retries(&budget, start + WINDOW), RETRIES_MIN);
+        assert_eq!(budget.snapshot(start + WINDOW).denied, 3);
     }
 
     #[test]
-    fn retries_are_a_part_of_what_came_lately() {
+    fn retry_budget_is_share_of_requests_in_window() {
         let start = Instant::now();
         let budget = RetryBudget::new(20, start);
         let second = |number: u64| start + Duration::from_secs(number);
         for number in 0..10 {
             (0..1000).for_each(|_| budget.count_request(second(number)));
         }
-        assert_eq!(retries_taken(&budget, second(9)), 2000);
+        assert_eq!(drain_retries(&budget, second(9)), 2000);
         // When seconds leave the window, so do the retries that they allowed; later retries stay in
         // it.
-        assert_eq!(retries_taken(&budget, second(12)), 0);
-        let now = budget.look(second(12));
+        assert_eq!(drain_retries(&budget, second(12)), 0);
+        let now = budget.snapshot(second(12));
         assert_eq!((now.requests, now.retries, now.retries_max), (7000, 2000, 1400));
-        assert_eq!(retries_taken(&budget, second(19)), RETRIES_MIN);
+        assert_eq!(drain_retries(&budget, second(19)), RETRIES_MIN);
         // A clock that seems to go back counts for the present step.
         budget.count_request(start);
-        assert_eq!(budget.look(second(19)).requests, 1);
+        assert_eq!(budget.snapshot(second(19)).requests, 1);
     }
 }

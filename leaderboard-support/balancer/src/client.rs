@@ -89,7 +89,7 @@ impl NodeClient {
 }
 
 /// The error and its causes on one line, because only a cause says "connection refused".
-pub(crate) fn describe(error: &dyn Error) -> String {
+pub(crate) fn error_chain(error: &dyn Error) -> String {
     let mut text = error.to_string();
     let mut cause = error.source();
     while let Some(error) = cause {

@@ -19,7 +19,7 @@ pub(crate) const NO_CLUSTER: HeaderValue = HeaderValue::from_static("unconfirmed
 
 /// The cluster id that a node has last reported.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Claim {
+pub(crate) enum ClusterClaim {
     /// It has not been asked yet.
     #[default]
     Pending,
@@ -29,9 +29,9 @@ pub(crate) enum Claim {
     Id(HeaderValue),
 }
 
-impl Claim {
+impl ClusterClaim {
     /// The claim in the answer to a probe, or in a refusal with status 421.
-    pub(crate) fn of(headers: &HeaderMap) -> Self {
+    pub(crate) fn from_headers(headers: &HeaderMap) -> Self {
         // A copy, which does not hold on to the buffer of the connection.
         let id = headers.get(RAFT_CLUSTER).map(|id| HeaderValue::from_bytes(id.as_bytes()));
         id.and_then(Result::ok).map_or(Self::Nothing, Self::Id)
@@ -47,7 +47,7 @@ impl Claim {
 
 /// The cluster that the balancer serves.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Choice {
+pub(crate) struct ServedCluster {
     pub(crate) id: HeaderValue,
     /// Whether at least half of the nodes have belonged to it. Until then it gets no writes and no
     /// linearizable reads: it may be a stranger that answers while the balancer's own nodes are down.
@@ -59,18 +59,18 @@ pub(crate) struct Choice {
 /// Only a majority of all nodes replaces a confirmed choice: so the balancer follows a cluster that
 /// was restored at the same addresses. The first choice needs only more claims than any other id
 /// has, once all nodes have been asked: the last node of a cluster still serves stale reads.
-pub(crate) fn elect(claims: &[Claim], is_first: bool) -> Option<Choice> {
-    let ids = || claims.iter().filter_map(Claim::id);
+pub(crate) fn choose_cluster(claims: &[ClusterClaim], is_first: bool) -> Option<ServedCluster> {
+    let ids = || claims.iter().filter_map(ClusterClaim::id);
     let votes = |id: &HeaderValue| ids().filter(|other| *other == id).count();
     let best = ids().max_by_key(|id| votes(id))?;
     let has_majority = 2 * votes(best) > claims.len();
     let is_ahead = ids().all(|other| other == best || votes(other) < votes(best));
-    (has_majority || is_first && is_ahead && !claims.contains(&Claim::Pending))
-        .then(|| Choice { id: best.clone(), is_confirmed: 2 * votes(best) >= claims.len() })
+    (has_majority || is_first && is_ahead && !claims.contains(&ClusterClaim::Pending))
+        .then(|| ServedCluster { id: best.clone(), is_confirmed: 2 * votes(best) >= claims.len() })
 }
 
 /// An id for logs and status.
-pub(crate) fn text(id: &HeaderValue) -> String {
+pub(crate) fn display_id(id: &HeaderValue) -> String {
     String::from_utf8_lossy(id.as_bytes()).into_owned()
 }
 
@@ -80,32 +80,32 @@ mod tests {
 
     /// A letter for each node with an id, `-` for one without, `?` for one that was not asked. The
     /// result ends with `?` if it is not confirmed.
-    fn elected(nodes: &str, is_first: bool) -> String {
+    fn chosen_id(nodes: &str, is_first: bool) -> String {
         let claim = |node| match node {
-            b'?' => Claim::Pending,
-            b'-' => Claim::Nothing,
-            id => Claim::Id(HeaderValue::from_bytes(&[id]).unwrap()),
+            b'?' => ClusterClaim::Pending,
+            b'-' => ClusterClaim::Nothing,
+            id => ClusterClaim::Id(HeaderValue::from_bytes(&[id]).unwrap()),
         };
         let claims: Vec<_> = nodes.bytes().map(claim).collect();
-        let shown = |it: Choice| text(&it.id) + if it.is_confirmed { "" } else { "?" };
-        elect(&claims, is_first).map(shown).unwrap_or_default()
+        let shown = |it: ServedCluster| display_id(&it.id) + if it.is_confirmed { "" } else { "?" };
+        choose_cluster(&claims, is_first).map(shown).unwrap_or_default()
     }
 
     #[test]
-    fn first_choice_needs_a_majority_or_the_lead_among_all() {
+    fn first_cluster_choice_needs_majority_or_plurality() {
         for (nodes, id) in [("baa", "a"), ("a?a", "a"), ("a-", "a"), ("-a-", "a?"), ("baa--", "a?")]
         {
-            assert_eq!(elected(nodes, true), id, "{nodes}");
+            assert_eq!(chosen_id(nodes, true), id, "{nodes}");
         }
         for nodes in ["a??", "ab-", "abc", "---", "aab?-"] {
-            assert_eq!(elected(nodes, true), "", "{nodes}");
+            assert_eq!(chosen_id(nodes, true), "", "{nodes}");
         }
     }
 
     #[test]
-    fn later_choice_needs_a_majority_of_all_nodes() {
+    fn later_cluster_choice_needs_majority_of_all_nodes() {
         for (nodes, id) in [("b--", ""), ("b-", ""), ("bb---", ""), ("bb-", "b"), ("b", "b")] {
-            assert_eq!(elected(nodes, false), id, "{nodes}");
+            assert_eq!(chosen_id(nodes, false), id, "{nodes}");
         }
     }
 }

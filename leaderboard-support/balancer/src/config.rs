@@ -7,7 +7,7 @@ use std::time::Duration;
 use http::HeaderValue;
 use leaderboard_app_http::address::NodeAddress;
 use leaderboard_app_http::duration::parse_duration;
-use leaderboard_app_http::protection::{Protection, ProtectionArgs, bearer};
+use leaderboard_app_http::protection::{Protection, ProtectionArgs, bearer_header};
 use leaderboard_app_http::threads::Threads;
 
 use super::BalancerError;
@@ -42,7 +42,7 @@ pub struct BalancerArgs {
         env = "LEADERBOARD_NODES_KEY",
         value_name = "KEY",
         hide_env_values = true,
-        value_parser = bearer
+        value_parser = bearer_header
     )]
     pub nodes_key: Option<HeaderValue>,
     /// Time limit for a request, including retries (e.g. 800ms, 10s). A Request-Timeout header can lower it
@@ -51,7 +51,7 @@ pub struct BalancerArgs {
         env = "LEADERBOARD_REQUEST_TIMEOUT",
         value_name = "DURATION",
         default_value = "10s",
-        value_parser = duration_argument
+        value_parser = parse_nonzero_duration
     )]
     pub request_timeout: Duration,
     /// How long to wait for a node's response before trying another node (e.g. 3s); at most half of
@@ -61,7 +61,7 @@ pub struct BalancerArgs {
         env = "LEADERBOARD_TRY_TIMEOUT",
         value_name = "DURATION",
         default_value = "3s",
-        value_parser = duration_argument
+        value_parser = parse_nonzero_duration
     )]
     pub try_timeout: Duration,
     /// Maximum share of requests that may be retried, in percent of the last ten seconds' requests. A
@@ -81,7 +81,7 @@ pub struct BalancerArgs {
         env = "LEADERBOARD_SLOW_START",
         value_name = "DURATION",
         default_value = "5s",
-        value_parser = duration_or_nothing
+        value_parser = parse_duration_arg
     )]
     pub slow_start: Duration,
     /// Node that gets a write first
@@ -93,7 +93,7 @@ pub struct BalancerArgs {
         env = "LEADERBOARD_DRAIN_TIMEOUT",
         value_name = "DURATION",
         default_value = "10s",
-        value_parser = duration_argument
+        value_parser = parse_nonzero_duration
     )]
     pub drain_timeout: Duration,
     /// How long a client may leave its connection idle, or take to send the head of a request or to read
@@ -103,7 +103,7 @@ pub struct BalancerArgs {
         env = "LEADERBOARD_IDLE_TIMEOUT",
         value_name = "DURATION",
         default_value = "30s",
-        value_parser = duration_argument
+        value_parser = parse_nonzero_duration
     )]
     pub idle_timeout: Duration,
     /// Maximum number of client connections. When it is reached, the connection that has been idle longest
@@ -239,14 +239,14 @@ impl TryFrom<BalancerArgs> for BalancerConfig {
     }
 }
 
-fn duration_argument(text: &str) -> Result<Duration, String> {
-    duration_or_nothing(text).and_then(|duration| match duration.is_zero() {
+fn parse_nonzero_duration(text: &str) -> Result<Duration, String> {
+    parse_duration_arg(text).and_then(|duration| match duration.is_zero() {
         true => Err("expected a duration longer than zero, as in 800ms or 10s".to_owned()),
         false => Ok(duration),
     })
 }
 
-fn duration_or_nothing(text: &str) -> Result<Duration, String> {
+fn parse_duration_arg(text: &str) -> Result<Duration, String> {
     parse_duration(text)
         .ok_or_else(|| "expected a whole number of ms, s or m, as in 800ms or 10s".to_owned())
 }
@@ -256,19 +256,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_limit_of_nothing_is_refused() {
-        assert_eq!(duration_argument("10s"), Ok(Duration::from_secs(10)));
-        assert!(duration_argument("0ms").is_err());
+    fn zero_duration_argument_is_rejected() {
+        assert_eq!(parse_nonzero_duration("10s"), Ok(Duration::from_secs(10)));
+        assert!(parse_nonzero_duration("0ms").is_err());
     }
 
     #[test]
-    fn a_node_address_is_a_host_and_a_port() {
+    fn node_address_requires_host_and_port() {
         for text in ["127.0.0.1:8081", "node-1:8081", "[::1]:8081", " 127.0.0.1:8081"] {
             let address: NodeAddress = text.parse().unwrap();
-            assert_eq!((address.as_str(), address.speaks_tls()), (text.trim(), false));
+            assert_eq!((address.as_str(), address.uses_tls()), (text.trim(), false));
         }
         let address: NodeAddress = "https://node-1:8081/".parse().unwrap();
-        assert_eq!((address.as_str(), address.speaks_tls()), ("https://node-1:8081", true));
+        assert_eq!((address.as_str(), address.uses_tls()), ("https://node-1:8081", true));
         assert_eq!("http://a:1".parse::<NodeAddress>().unwrap().as_str(), "a:1");
         for text in [
             "",

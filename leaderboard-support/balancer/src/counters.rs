@@ -15,7 +15,7 @@ pub(crate) struct Counters {
 
 /// Raises a gauge by one until dropped, even if a client leaves before its request is done.
 #[derive(Debug)]
-pub(crate) struct Counted<'a>(&'a AtomicUsize);
+pub(crate) struct GaugeGuard<'a>(&'a AtomicUsize);
 
 impl Counters {
     pub(crate) fn new() -> Self {
@@ -28,14 +28,14 @@ impl Counters {
     }
 }
 
-impl<'a> Counted<'a> {
+impl<'a> GaugeGuard<'a> {
     pub(crate) fn new(gauge: &'a AtomicUsize) -> Self {
         gauge.fetch_add(1, Ordering::Relaxed);
         Self(gauge)
     }
 }
 
-impl Drop for Counted<'_> {
+impl Drop for GaugeGuard<'_> {
     fn drop(&mut self) {
         self.0.fetch_sub(1, Ordering::Relaxed);
     }

@@ -14,7 +14,7 @@ use tokio::time::{sleep, timeout};
 
 use super::client::NodeClient;
 use super::health;
-use super::node::{Node, number};
+use super::node::{Node, header_u64};
 use super::nodes::Nodes;
 
 /// A try that takes this long is slow. An election after a leader's silence takes longer.
@@ -30,12 +30,12 @@ const POLLING_MAX: Duration = Duration::from_secs(10);
 #[derive(Debug, Default)]
 pub(crate) struct Failover {
     /// Each slow request holds a receiver.
-    views: watch::Sender<Vec<View>>,
+    views: watch::Sender<Vec<LeaderReport>>,
     is_needed: Notify,
 }
 
 #[derive(Debug)]
-struct View {
+struct LeaderReport {
     node: Arc<Node>,
     /// 0 if the node knows no leader; `None` if it has not answered.
     leader: Option<u64>,
@@ -59,7 +59,7 @@ impl Failover {
             }
             let mut all = nodes.all().to_vec();
             all.retain(|node| !nodes.is_foreign(node));
-            let unknown = |node: &Arc<Node>| View { node: Arc::clone(node), leader: None };
+            let unknown = |node: &Arc<Node>| LeaderReport { node: Arc::clone(node), leader: None };
             self.views.send_replace(all.iter().map(unknown).collect());
             let polls = all.iter().enumerate().map(|it| self.poll_node(it, client, limit));
             tokio::select! {
@@ -77,10 +77,10 @@ impl Failover {
         limit: Duration,
     ) {
         loop {
-            let answer = health::ask(node, client, limit, true).await;
+            let answer = health::send_probe(node, client, limit, true).await;
             let leader = answer.ok().map(|answer| {
-                node.hear_id(answer.headers());
-                number(answer.headers(), &RAFT_LEADER).unwrap_or(0)
+                node.observe_id(answer.headers());
+                header_u64(answer.headers(), &RAFT_LEADER).unwrap_or(0)
             });
             self.views.send_if_modified(|views| {
                 std::mem::replace(&mut views[at].leader, leader) != leader
@@ -92,7 +92,7 @@ impl Failover {
     /// Resolves when a try at `node` waits in vain: most nodes name a leader, and `node` names
     /// another or none, or it is not the one of the try's beginning (`led_by`, 0 if unknown).
     /// Unless `may_leave_stalled`, it waits until `node` gives a sign of life.
-    pub(crate) async fn successor(
+    pub(crate) async fn wait_for_successor(
         &self,
         node: &Arc<Node>,
         mut led_by: u64,
@@ -111,7 +111,7 @@ impl Failover {
     }
 }
 
-fn find_successor(views: &[View], node: &Arc<Node>, led_by: &mut u64) -> Option<Successor> {
+fn find_successor(views: &[LeaderReport], node: &Arc<Node>, led_by: &mut u64) -> Option<Successor> {
     // A deposed leader may still name itself, but no majority does.
     let (id, leader) = views.iter().find_map(|view| {
         let id = view.node.id()?;

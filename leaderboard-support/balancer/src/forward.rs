@@ -36,14 +36,14 @@ use http::header::AUTHORIZATION;
 use http::{HeaderValue, Request, Response, StatusCode};
 use http_body_util::Full;
 use leaderboard_app_http::headers::{IDEMPOTENCY_KEY, RAFT_CLUSTER, REQUEST_TIMEOUT};
-use leaderboard_app_http::mux::{AskError, RequestHead};
+use leaderboard_app_http::mux::{MuxError, RequestHead};
 use tokio::time::error::Elapsed;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::debug;
 
 use super::budget::RetryBudgets;
-use super::client::{NodeClient, describe};
-use super::cluster::{Claim, FOREIGN, NO_CLUSTER};
+use super::client::{NodeClient, error_chain};
+use super::cluster::{ClusterClaim, FOREIGN, NO_CLUSTER};
 use super::config::{BalancerConfig, WritesTo};
 use super::failover::{Failover, SLOW};
 use super::node::Node;
@@ -51,8 +51,8 @@ use super::nodes::Nodes;
 use super::problem::{Outcome, wrong_cluster};
 use super::reply::ReplyBody;
 use super::request::ClientRequest;
-use super::tried::{Tried, speaks_for_all_tries, understand};
-use super::tries::Tries;
+use crate::attempt::{AttemptResult, classify_response, is_definitive};
+use crate::retry_state::RetryState;
 
 /// Log filters depend on this name.
 const LOG_TARGET: &str = "leaderboard_app::balancer::forward";
@@ -67,7 +67,7 @@ const SILENT: &str = "the node fell silent";
 
 /// Retries since the start, by cause.
 #[derive(Debug, Default)]
-pub(crate) struct Retries {
+pub(crate) struct RetryCounters {
     pub(crate) unreachable: AtomicU64,
     pub(crate) broken: AtomicU64,
     pub(crate) refused: AtomicU64,
@@ -80,7 +80,7 @@ pub(crate) struct Forwarder {
     client: NodeClient,
     try_timeout: Duration,
     writes: WritesTo,
-    retries: Retries,
+    retries: RetryCounters,
     budgets: RetryBudgets,
     failover: Failover,
 }
@@ -93,7 +93,7 @@ impl Forwarder {
             // There must be time for a second try.
             try_timeout: config.try_timeout.min(config.request_timeout / 2),
             writes: config.writes,
-            retries: Retries::default(),
+            retries: RetryCounters::default(),
             budgets: RetryBudgets::new(config.retry_budget_percent, Instant::now()),
             failover: Failover::default(),
         }
@@ -112,7 +112,7 @@ impl Forwarder {
         &self.client
     }
 
-    pub(crate) fn retries(&self) -> &Retries {
+    pub(crate) fn retries(&self) -> &RetryCounters {
         &self.retries
     }
 
@@ -122,136 +122,144 @@ impl Forwarder {
 
     /// Returns a node's answer, or a problem if there is none.
     pub(crate) async fn forward(&self, request: &mut ClientRequest) -> Response<ReplyBody> {
-        self.budgets.of(request.is_write()).count_request(Instant::now());
-        let mut response = self.try_until_answered(request).await;
+        self.budgets.for_request(request.is_write()).count_request(Instant::now());
+        let mut response = self.forward_with_retries(request).await;
         if let Some(key) = &request.given_key {
             // After an unknown outcome, the client can repeat the request with this key.
             response.headers_mut().insert(IDEMPOTENCY_KEY, key.clone());
         }
-        if request.is_unconfirmed() && response.status() != StatusCode::MISDIRECTED_REQUEST {
+        if request.is_cluster_unconfirmed() && response.status() != StatusCode::MISDIRECTED_REQUEST
+        {
             response.headers_mut().insert(RAFT_CLUSTER, NO_CLUSTER);
         } else if let Some(session) = &request.session {
-            session.remember(request.is_write(), response.headers_mut());
+            session.set_cookies(request.is_write(), response.headers_mut());
         }
         response
     }
 
-    async fn try_until_answered(&self, request: &mut ClientRequest) -> Response<ReplyBody> {
-        let no_key_helps = request.is_write() && !request.may_be_sent_twice();
-        let mut tries = Tries { no_key_helps, ..Tries::default() };
-        let mut round = self.nodes.round_from(self.preferred(request));
+    async fn forward_with_retries(&self, request: &mut ClientRequest) -> Response<ReplyBody> {
+        let no_key_helps = request.is_write() && !request.is_idempotent();
+        let mut tries = RetryState { no_key_helps, ..RetryState::default() };
+        let mut round = self.nodes.attempt_order_from(self.preferred_node(request));
         let (mut has_cluster, mut successor_id) = (false, None);
         loop {
             let Some(node) = round.next() else {
-                if !tries.another_round_may_help() {
-                    return tries.last_word();
+                if !tries.advance_round() {
+                    return tries.final_error();
                 }
-                sleep(tries.pause().min(request.time_left())).await;
-                round = self.nodes.round_from(None);
+                sleep(tries.backoff().min(request.time_left())).await;
+                round = self.nodes.attempt_order_from(None);
                 continue;
             };
             let left = request.time_left();
             if left < RETRY_MIN && tries.count > 0 {
                 tries.deadline_passed = true;
-                return tries.last_word();
+                return tries.final_error();
             }
-            let budget = self.budgets.of(request.is_write());
+            let budget = self.budgets.for_request(request.is_write());
             if std::mem::take(&mut tries.next_counts) && !budget.take_retry(Instant::now()) {
                 tries.budget_is_spent = true;
-                return tries.last_word();
+                return tries.final_error();
             }
             tries.count += 1;
             // Only the cluster that may have applied a write knows its key.
             if !(tries.may_be_applied && has_cluster) {
-                let choice = self.nodes.choice();
+                let choice = self.nodes.served_cluster();
                 tries.is_unconfirmed = choice.as_ref().is_some_and(|it| !it.is_confirmed);
                 has_cluster = choice.is_some() && !tries.is_unconfirmed;
-                request.aim_at(choice);
+                request.pin_to_cluster(choice);
             }
-            tries.stays = request.brings_file()
-                || tries.stalled > 0 && tries.stalled >= self.nodes.minority() && !node.is_down();
+            tries.stays = request.is_upload()
+                || tries.stalled > 0
+                    && tries.stalled >= self.nodes.tolerated_failures()
+                    && !node.is_down();
             // A request that is not sent again gets all the remaining time.
             let has_all = no_key_helps || tries.stays;
             let limit = if has_all { left } else { left.min(self.try_timeout) };
-            let tried = self.try_node(&node, request, limit, &mut tries).await;
-            if matches!(&tried, Tried::Answered(answer) if !answer.status().is_server_error()) {
+            let tried = self.run_attempt(&node, request, limit, &mut tries).await;
+            if matches!(&tried, AttemptResult::Answered(answer) if !answer.status().is_server_error())
+            {
                 // This node could answer in time, so the late ones have a problem.
-                tries.late.drain(..).for_each(|late| late.was_slower_than(&node));
+                tries.late.drain(..).for_each(|late| late.blame_timeout(&node));
             }
             // Once for each leader, or the rounds would never end.
-            if let Tried::Overtaken(successor) = &tried
+            if let AttemptResult::LeaderChanged(successor) = &tried
                 && successor_id.replace(successor.leader.id()) != Some(successor.leader.id())
             {
-                round = self.nodes.round_from(Some(Arc::clone(&successor.leader)));
+                round = self.nodes.attempt_order_from(Some(Arc::clone(&successor.leader)));
             }
-            if let Some(answer) = self.learn(tried, &mut tries, request) {
+            if let Some(answer) = self.record_attempt(tried, &mut tries, request) {
                 return answer;
             }
-            if tries.may_be_applied && !request.may_be_sent_twice() {
-                return tries.last_word();
+            if tries.may_be_applied && !request.is_idempotent() {
+                return tries.final_error();
             }
         }
     }
 
     /// The leader, if the request should go there first, which saves forwarding.
-    fn preferred(&self, request: &ClientRequest) -> Option<Arc<Node>> {
+    fn preferred_node(&self, request: &ClientRequest) -> Option<Arc<Node>> {
         let from_leader = match self.writes {
-            WritesTo::Leader => request.is_for_leader(),
-            WritesTo::RoundRobin => request.is_for_leader() && !request.is_write(),
+            WritesTo::Leader => request.prefers_leader(),
+            WritesTo::RoundRobin => request.prefers_leader() && !request.is_write(),
         };
         if from_leader { self.nodes.leader() } else { None }
     }
 
     /// Evaluates how a try ended; returns the answer if there is one for the client.
-    fn learn(
+    fn record_attempt(
         &self,
-        tried: Tried,
-        tries: &mut Tries,
+        tried: AttemptResult,
+        tries: &mut RetryState,
         request: &ClientRequest,
     ) -> Option<Response<ReplyBody>> {
-        tries.next_counts = tried.may_have_cost_work();
+        tries.next_counts = tried.costs_retry_budget();
         let reason = match tried {
             // An earlier try may have been applied, and this answer leaves that open.
-            Tried::Answered(answer) if tries.may_be_applied && !speaks_for_all_tries(&answer) => {
+            AttemptResult::Answered(answer) if tries.may_be_applied && !is_definitive(&answer) => {
                 let status = answer.status();
                 tries.last_error =
                     Some(format!("one was refused with {status}, but an earlier one may count"));
-                return Some(std::mem::take(tries).last_word());
+                return Some(std::mem::take(tries).final_error());
             }
-            Tried::Answered(answer) => return Some(answer),
-            Tried::Refused(refused) => {
+            AttemptResult::Answered(answer) => return Some(answer),
+            AttemptResult::Refused(refused) => {
                 tries.may_be_applied |=
                     request.is_write() && refused.outcome != Outcome::NotApplied;
-                tries.hope_this_round |= refused.is_passing();
+                tries.hope_this_round |= refused.is_transient();
                 tries.last_refusal = Some(refused);
                 &self.retries.refused
             }
-            Tried::Misdirected(Claim::Id(id))
+            AttemptResult::Misdirected(ClusterClaim::Id(id))
                 if request.names_cluster
                     && !tries.may_be_applied
-                    && self.nodes.cluster().as_ref() == Some(&id) =>
+                    && self.nodes.cluster_id().as_ref() == Some(&id) =>
             {
                 return Some(wrong_cluster(id).map(ReplyBody::from));
             }
-            Tried::Misdirected(_) => {
+            AttemptResult::Misdirected(_) => {
                 let error = "the node does not belong to the cluster that most nodes name";
                 tries.last_error.get_or_insert_with(|| error.to_owned());
                 &self.retries.refused
             }
-            Tried::Unreachable(error) => {
+            AttemptResult::Unreachable(error) => {
                 tries.last_error = Some(error);
                 &self.retries.unreachable
             }
-            Tried::Broken(error) => {
-                tries.lost(request, error, false);
+            AttemptResult::Broken(error) => {
+                tries.record_no_response(request, error, false);
                 &self.retries.broken
             }
-            Tried::Stalled => {
-                tries.lost(request, SILENT.to_owned(), true);
+            AttemptResult::Stalled => {
+                tries.record_no_response(request, SILENT.to_owned(), true);
                 &self.retries.broken
             }
-            Tried::Overtaken(successor) => {
-                tries.lost(request, "the leader changed".to_owned(), successor.leaves_stalled);
+            AttemptResult::LeaderChanged(successor) => {
+                tries.record_no_response(
+                    request,
+                    "the leader changed".to_owned(),
+                    successor.leaves_stalled,
+                );
                 &self.retries.broken
             }
         };
@@ -259,59 +267,63 @@ impl Forwarder {
         None
     }
 
-    async fn try_node(
+    async fn run_attempt(
         &self,
         node: &Arc<Node>,
         request: &ClientRequest,
         limit: Duration,
-        tries: &mut Tries,
-    ) -> Tried {
+        tries: &mut RetryState,
+    ) -> AttemptResult {
         // It would refuse the request, but should not see the client's API key either.
         if self.nodes.is_foreign(node) {
-            return Tried::Unreachable(format!("{}: {FOREIGN}", node.address()));
+            return AttemptResult::Unreachable(format!("{}: {FOREIGN}", node.address()));
         }
-        let attempt = node.start_try();
-        let waiting = node.wait();
+        let attempt = node.start_attempt();
+        let waiting = node.track_pending();
         let led_by = self.nodes.last_leader();
         let tried = self.send_and_wait(node, request, limit, led_by, tries.stays).await;
         drop(waiting);
         // If the client has set a shorter time limit, a timeout says nothing about the node.
         let had_its_time = limit >= self.try_timeout;
         let failed = |error: &str| {
-            attempt.failed(error);
-            self.nodes.hear_claim(node, Claim::Nothing);
+            attempt.record_failure(error);
+            self.nodes.observe_claim(node, ClusterClaim::Nothing);
         };
         let Ok(tried) = tried else {
             let error = format!("no answer within {limit:?}");
             if had_its_time {
                 failed(&error);
             }
-            return Tried::Broken(error);
+            return AttemptResult::Broken(error);
         };
         match &tried {
-            Tried::Unreachable(error) | Tried::Broken(error) => failed(error),
-            Tried::Stalled => failed(SILENT),
-            Tried::Overtaken(successor) => self.nodes.hear_successor(&successor.leader, led_by),
-            Tried::Misdirected(claim) => {
-                self.nodes.hear_claim(node, claim.clone());
+            AttemptResult::Unreachable(error) | AttemptResult::Broken(error) => failed(error),
+            AttemptResult::Stalled => failed(SILENT),
+            AttemptResult::LeaderChanged(successor) => {
+                self.nodes.record_leader_change(&successor.leader, led_by)
+            }
+            AttemptResult::Misdirected(claim) => {
+                self.nodes.observe_claim(node, claim.clone());
                 if self.nodes.is_foreign(node) {
                     node.mark_down(FOREIGN);
                 }
             }
-            Tried::Answered(_) | Tried::Refused(_) => match tried.trouble() {
+            AttemptResult::Answered(_) | AttemptResult::Refused(_) => match tried
+                .node_fault_status()
+            {
                 Some(StatusCode::GATEWAY_TIMEOUT) if had_its_time => {
-                    tries.late.push(attempt.late());
+                    tries.late.push(attempt.to_timed_out());
                 }
-                Some(StatusCode::GATEWAY_TIMEOUT) | None => attempt.answered(),
+                Some(StatusCode::GATEWAY_TIMEOUT) | None => attempt.record_success(),
                 Some(status) => {
-                    attempt.troubled(&format!("answered again and again with {status}"));
+                    attempt.record_server_error(&format!("answered again and again with {status}"));
                 }
             },
         }
         match tried {
-            Tried::Answered(answer) => {
-                self.nodes.hear(node, answer.headers());
-                Tried::Answered(answer.map(|body| body.of(attempt)))
+            AttemptResult::Answered(answer) => {
+                self.nodes.observe_headers(node, answer.headers());
+                AttemptResult::Answered(answer.map(|body| body.with_attempt(attempt)))
             }
             tried => tried,
         }
@@ -326,19 +338,19 @@ impl Forwarder {
         limit: Duration,
         led_by: u64,
         stays: bool,
-    ) -> Result<Tried, Elapsed> {
+    ) -> Result<AttemptResult, Elapsed> {
         let answer = async {
             let mut sending = pin!(self.send(node, request, limit));
             if let Ok(tried) = timeout(limit.min(SLOW), &mut sending).await {
                 return Ok(tried);
             }
-            let may_move = request.may_be_sent_twice() && !request.brings_file();
+            let may_move = request.is_idempotent() && !request.is_upload();
             let slow = async {
-                let successor = self.failover.successor(node, led_by, !stays);
+                let successor = self.failover.wait_for_successor(node, led_by, !stays);
                 tokio::select! {
                     biased;
                     tried = sending => tried,
-                    successor = successor, if may_move => Tried::Overtaken(successor),
+                    successor = successor, if may_move => AttemptResult::LeaderChanged(successor),
                 }
             };
             // Boxed, so that the future of a quick request stays small.
@@ -349,67 +361,72 @@ impl Forwarder {
             tried = answer => tried,
             // A process that hangs still accepts connections. Only its silence reveals it, and a
             // probe notices that sooner than this request would.
-            () = node.falls_silent(), if !stays => Ok(Tried::Stalled),
+            () = node.wait_unresponsive(), if !stays => Ok(AttemptResult::Stalled),
         }
     }
 
-    async fn send(&self, node: &Node, request: &ClientRequest, limit: Duration) -> Tried {
-        let tried = match send_with_others(node, request, limit).await {
-            Ok(answer) => understand(answer.map(Full::new), request).await,
-            Err(AskError::Broken(error)) => Tried::Broken(error),
+    async fn send(&self, node: &Node, request: &ClientRequest, limit: Duration) -> AttemptResult {
+        let tried = match send_multiplexed(node, request, limit).await {
+            Ok(answer) => classify_response(answer.map(Full::new), request).await,
+            Err(MuxError::Broken(error)) => AttemptResult::Broken(error),
             // Boxed, so that the future of a request on a trunk stays small.
-            Err(AskError::NotHere) => Box::pin(self.send_alone(node, request, limit)).await,
+            Err(MuxError::UseSeparate) => Box::pin(self.send_pooled(node, request, limit)).await,
         };
-        let tried = tried.unless_from_another_server(request.is_write() && node.id().is_some());
-        if let Tried::Unreachable(error) | Tried::Broken(error) = &tried {
+        let tried = tried.require_node_header(request.is_write() && node.id().is_some());
+        if let AttemptResult::Unreachable(error) | AttemptResult::Broken(error) = &tried {
             debug!(target: LOG_TARGET, node = %node.address(), method = %request.method, error, "a try failed");
         }
         tried
     }
 
     /// Sends a request on a separate connection.
-    async fn send_alone(&self, node: &Node, request: &ClientRequest, limit: Duration) -> Tried {
-        let message = message(request, limit);
+    async fn send_pooled(
+        &self,
+        node: &Node,
+        request: &ClientRequest,
+        limit: Duration,
+    ) -> AttemptResult {
+        let message = upstream_request(request, limit);
         let sent = self.client.send(node.address(), request.target.clone(), message).await;
         match sent {
-            Ok(answer) => understand(answer, request).await,
-            Err(error) if error.is_connect() => Tried::Unreachable(describe(&error)),
-            Err(error) => Tried::Broken(describe(&error)),
+            Ok(answer) => classify_response(answer, request).await,
+            Err(error) if error.is_connect() => AttemptResult::Unreachable(error_chain(&error)),
+            Err(error) => AttemptResult::Broken(error_chain(&error)),
         }
     }
 }
 
 /// Sends a request over the trunk, the connection that it shares with other requests.
-async fn send_with_others(
+async fn send_multiplexed(
     node: &Node,
     request: &ClientRequest,
     limit: Duration,
-) -> Result<Response<Bytes>, AskError> {
+) -> Result<Response<Bytes>, MuxError> {
     // A request that cannot be repeated must not fail because of other requests.
-    let alone = request.is_write() && !request.may_be_sent_twice();
+    let alone = request.is_write() && !request.is_idempotent();
     // A trunk carries only complete answers.
     if alone || request.body.len() > SHARED_BODY_BYTES_MAX || request.wants_stream() {
-        return Err(AskError::NotHere);
+        return Err(MuxError::UseSeparate);
     }
-    let trunk = node.trunk(request.headers.get(AUTHORIZATION)).ok_or(AskError::NotHere)?;
+    let trunk = node.mux(request.headers.get(AUTHORIZATION)).ok_or(MuxError::UseSeparate)?;
     let ClientRequest { method, target, headers, .. } = request;
-    let instead = announced_timeout(request, limit).map(|value| (REQUEST_TIMEOUT, value));
-    trunk.ask(&RequestHead { method, target, headers, instead }, &request.body).await
+    let instead = timeout_header(request, limit).map(|value| (REQUEST_TIMEOUT, value));
+    trunk.request(&RequestHead { method, target, headers, instead }, &request.body).await
 }
 
 /// The request that is sent to a node.
-fn message(request: &ClientRequest, limit: Duration) -> Request<Full<Bytes>> {
+fn upstream_request(request: &ClientRequest, limit: Duration) -> Request<Full<Bytes>> {
     let mut message = Request::new(Full::new(request.body.clone()));
     *message.method_mut() = request.method.clone();
     *message.headers_mut() = request.headers.clone();
-    if let Some(value) = announced_timeout(request, limit) {
+    if let Some(value) = timeout_header(request, limit) {
         message.headers_mut().insert(REQUEST_TIMEOUT, value);
     }
     message
 }
 
 /// The time limit that is sent to the node.
-fn announced_timeout(request: &ClientRequest, limit: Duration) -> Option<HeaderValue> {
+fn timeout_header(request: &ClientRequest, limit: Duration) -> Option<HeaderValue> {
     request.announces_timeout.then(|| {
         // A little less than the balancer waits, so that the node's response to a timeout arrives.
         let margin = (limit / 10).min(Duration::from_millis(100));

@@ -15,7 +15,7 @@ use leaderboard_app_http::routes::Kind;
 
 use super::config::BalancerConfig;
 use super::origin::Origin;
-use super::request::{self, Bodies, ClientRequest, Keys};
+use super::request::{self, BodyBudget, ClientRequest, KeyGenerator};
 
 const BODY_BYTES_MAX: usize = 64 << 10;
 
@@ -24,12 +24,12 @@ thread_local! {
 }
 
 /// The number of requests that this thread would have forwarded.
-pub fn admitted() -> u64 {
+pub fn admitted_count() -> u64 {
     ADMITTED.get()
 }
 
 /// Admits a request as the server does.
-pub async fn answer(request: Request<Incoming>) -> Response {
+pub async fn handle_request(request: Request<Incoming>) -> Response {
     let client = SocketAddr::from((Ipv4Addr::LOCALHOST, 1));
     let config = BalancerConfig {
         request_timeout: Duration::from_millis(50),
@@ -37,11 +37,17 @@ pub async fn answer(request: Request<Incoming>) -> Response {
         ..BalancerConfig::new(client, Vec::new())
     };
     let origin = Origin::new(client, "http", &Proxies::default());
-    match request::admit(request, &origin, &config, &Bodies::new(BODY_BYTES_MAX), &Keys::default())
-        .await
+    match request::admit(
+        request,
+        &origin,
+        &config,
+        &BodyBudget::new(BODY_BYTES_MAX),
+        &KeyGenerator::default(),
+    )
+    .await
     {
         Ok(request) => {
-            judge(&request);
+            assert_forwardable(&request);
             Response::new(Body::empty())
         }
         Err(problem) => problem.response().map(Body::from),
@@ -51,7 +57,7 @@ pub async fn answer(request: Request<Incoming>) -> Response {
 /// Checks a request that would be forwarded: it is exactly one request, and other nodes may get it
 /// again. An operator's request, which has no idempotency key, may be sent again only until a node
 /// has received it.
-fn judge(request: &ClientRequest) {
+fn assert_forwardable(request: &ClientRequest) {
     ADMITTED.set(ADMITTED.get() + 1);
     assert!(request.target.as_str().starts_with('/'), "{request:?}");
     assert!(request.body.len() <= BODY_BYTES_MAX, "{request:?}");
@@ -59,8 +65,8 @@ fn judge(request: &ClientRequest) {
         assert!(!request.headers.contains_key(&name), "{name} is passed on: {request:?}");
     }
     let kind = routes::find(request.target.path()).kind(&request.method);
-    let once = kind == Kind::Order;
-    assert_eq!(request.may_be_sent_twice(), !once, "a write without a key: {request:?}");
+    let once = kind == Kind::AdminRequest;
+    assert_eq!(request.is_idempotent(), !once, "a write without a key: {request:?}");
     if let Some(key) = &request.given_key {
         let sent = request.headers.get(IDEMPOTENCY_KEY);
         assert!(matches!(kind, Kind::Write | Kind::Upload) && sent == Some(key), "{request:?}");

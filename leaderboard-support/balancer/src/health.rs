@@ -9,10 +9,10 @@ use leaderboard_app_http::headers::RAFT_LEADER;
 use tokio::time::{sleep, timeout};
 use tracing::warn;
 
-use super::client::{NodeClient, describe};
-use super::cluster::{Claim, FOREIGN};
+use super::client::{NodeClient, error_chain};
+use super::cluster::{ClusterClaim, FOREIGN};
 use super::config::BalancerConfig;
-use super::node::{Node, number};
+use super::node::{Node, header_u64};
 use super::nodes::Nodes;
 
 /// Log filters depend on this name.
@@ -30,7 +30,7 @@ const BACK_OFF_MIN: Duration = Duration::from_millis(100);
 const BACK_OFF_MAX: Duration = Duration::from_secs(1);
 
 /// Probes one node until it is no longer in use.
-pub(crate) async fn probe(
+pub(crate) async fn run_probe_loop(
     node: Arc<Node>,
     nodes: Arc<Nodes>,
     client: NodeClient,
@@ -38,68 +38,68 @@ pub(crate) async fn probe(
 ) {
     let mut back_off = BACK_OFF_MIN;
     let mut was_foreign = false;
-    while !node.is_done() {
+    while !node.is_drained() {
         if node.is_healthy() {
             back_off = BACK_OFF_MIN;
             tokio::select! {
                 () = sleep(config.probe_interval) => {}
-                () = node.went_down() => sleep(back_off).await,
+                () = node.wait_down() => sleep(back_off).await,
             }
         } else {
             sleep(back_off).await;
             back_off = (back_off * 2).min(BACK_OFF_MAX);
         }
         let probed = probe_once(&node, &nodes, &client, config.probe_timeout).await;
-        let is_foreign = matches!(probed, Probed::Foreign);
+        let is_foreign = matches!(probed, ProbeResult::ForeignCluster);
         if is_foreign && !was_foreign {
             let its_cluster = node.cluster_id();
             warn!(target: LOG_TARGET, node = %node.address(), its_cluster, "not using a node of another cluster");
         }
         was_foreign = is_foreign;
         match probed {
-            Probed::Ready => {
-                node.mark_not_silent();
+            ProbeResult::Ready => {
+                node.mark_responsive();
                 node.mark_healthy();
             }
-            Probed::NotReady(error) => {
-                node.mark_not_silent();
+            ProbeResult::NotReady(error) => {
+                node.mark_responsive();
                 node.mark_down(&error);
             }
-            Probed::Silent(error) => node.mark_silent(&error),
+            ProbeResult::Unresponsive(error) => node.mark_unresponsive(&error),
             // This also ends the streams that clients follow there.
-            Probed::Foreign => node.mark_silent(FOREIGN),
+            ProbeResult::ForeignCluster => node.mark_unresponsive(FOREIGN),
         }
     }
 }
 
 /// Checks once whether the node is ready.
-pub(crate) async fn check(
+pub(crate) async fn check_ready(
     node: &Node,
     nodes: &Nodes,
     client: &NodeClient,
     limit: Duration,
 ) -> Result<(), String> {
     match probe_once(node, nodes, client, limit).await {
-        Probed::Ready => Ok(()),
-        Probed::NotReady(error) | Probed::Silent(error) => Err(error),
-        Probed::Foreign => Err(FOREIGN.to_owned()),
+        ProbeResult::Ready => Ok(()),
+        ProbeResult::NotReady(error) | ProbeResult::Unresponsive(error) => Err(error),
+        ProbeResult::ForeignCluster => Err(FOREIGN.to_owned()),
     }
 }
 
 /// The result of a probe.
-enum Probed {
+enum ProbeResult {
     Ready,
     /// The node answers, but should get no new requests, for example because it stops. It may
     /// finish those that it has.
     NotReady(String),
     /// The node will not finish the requests that it has.
-    Silent(String),
+    Unresponsive(String),
     /// The node belongs to another cluster.
-    Foreign,
+    ForeignCluster,
 }
 
 /// Sends a probe. The time limit begins when the node's address is known.
-pub(crate) async fn ask(
+pub(crate) async fn send_probe(
     node: &Node,
     client: &NodeClient,
     limit: Duration,
@@ -110,7 +110,7 @@ pub(crate) async fn ask(
     let probe = client.probe(node.address(), PROBE_TARGET, keeps_connection);
     let error = match timeout(limit, probe).await {
         Ok(Ok(answer)) => return Ok(answer),
-        Ok(Err(error)) => describe(&error),
+        Ok(Err(error)) => error_chain(&error),
         Err(_) => format!("no answer to a probe within {limit:?}"),
     };
     Err(match client.resolver().trouble(host) {
@@ -119,29 +119,36 @@ pub(crate) async fn ask(
     })
 }
 
-async fn probe_once(node: &Node, nodes: &Nodes, client: &NodeClient, limit: Duration) -> Probed {
+async fn probe_once(
+    node: &Node,
+    nodes: &Nodes,
+    client: &NodeClient,
+    limit: Duration,
+) -> ProbeResult {
     // An open connection would stay with a stranger or a removed node after the name has moved.
-    let served = nodes.cluster();
+    let served = nodes.cluster_id();
     let is_own = node.claim().id() == served.as_ref();
-    let answer = ask(node, client, limit, is_own && !node.is_down()).await;
-    let claim = answer.as_ref().map_or(Claim::Nothing, |answer| Claim::of(answer.headers()));
-    nodes.hear_claim(node, claim);
+    let answer = send_probe(node, client, limit, is_own && !node.is_down()).await;
+    let claim = answer
+        .as_ref()
+        .map_or(ClusterClaim::Nothing, |answer| ClusterClaim::from_headers(answer.headers()));
+    nodes.observe_claim(node, claim);
     match answer {
-        _ if nodes.is_foreign(node) => Probed::Foreign,
-        Err(error) => Probed::Silent(error),
+        _ if nodes.is_foreign(node) => ProbeResult::ForeignCluster,
+        Err(error) => ProbeResult::Unresponsive(error),
         Ok(response) if response.status() == StatusCode::OK => {
-            node.hear_probed(response.headers());
-            if let Some(leader) = number(response.headers(), &RAFT_LEADER) {
-                nodes.hear_leader(leader);
+            node.observe_probe(response.headers());
+            if let Some(leader) = header_u64(response.headers(), &RAFT_LEADER) {
+                nodes.observe_leader(leader);
             }
-            Probed::Ready
+            ProbeResult::Ready
         }
-        Ok(response) if response.status() == StatusCode::BAD_REQUEST => Probed::NotReady(
+        Ok(response) if response.status() == StatusCode::BAD_REQUEST => ProbeResult::NotReady(
             "it refuses the probe as malformed; if it uses TLS, name it as https://HOST:PORT"
                 .to_owned(),
         ),
         Ok(response) => {
-            Probed::NotReady(format!("a probe was answered with {}", response.status()))
+            ProbeResult::NotReady(format!("a probe was answered with {}", response.status()))
         }
     }
 }

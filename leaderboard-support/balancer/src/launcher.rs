@@ -21,16 +21,16 @@ use tokio::net::UnixStream;
 use tokio::time::timeout;
 
 use super::problem::{Code, Outcome, Problem};
-use super::status::json;
+use super::status::json_response;
 
 /// Time limit for the launcher's answer.
-const PATIENCE: Duration = Duration::from_secs(2);
+const LAUNCHER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Maximum bytes of its answer.
 const ANSWER_BYTES_MAX: u64 = 256 << 10;
 
 /// Forwards a command to the launcher, and returns its answer.
-pub(crate) async fn answer<B>(
+pub(crate) async fn forward_command<B>(
     socket: &Path,
     words: &str,
     request: &Request<B>,
@@ -44,9 +44,9 @@ pub(crate) async fn answer<B>(
     } else if !words.bytes().all(|byte| byte == b'/' || byte.is_ascii_alphanumeric()) {
         Some(unknown("an order is a path such as /lb/launcher/kill/2"))
     } else if words.is_empty() && method != Method::GET && method != Method::HEAD {
-        Some(Problem::method("GET, HEAD", "only GET is supported here"))
+        Some(Problem::method_not_allowed("GET, HEAD", "only GET is supported here"))
     } else if !words.is_empty() && method != Method::POST {
-        Some(Problem::method("POST", "an order is a POST"))
+        Some(Problem::method_not_allowed("POST", "an order is a POST"))
     } else if words.is_empty() {
         None
     } else {
@@ -61,8 +61,8 @@ pub(crate) async fn answer<B>(
     let Ok(stream) = UnixStream::connect(socket).await else {
         return unknown("the launcher does not answer any more").response();
     };
-    if let Ok(Ok(answer)) = timeout(PATIENCE, tell(stream, line.trim())).await {
-        return json(answer);
+    if let Ok(Ok(answer)) = timeout(LAUNCHER_TIMEOUT, send_command(stream, line.trim())).await {
+        return json_response(answer);
     }
     if words.is_empty() {
         return Problem::new(Code::DeadlinePassed, "the launcher did not answer").response();
@@ -70,12 +70,12 @@ pub(crate) async fn answer<B>(
     let detail = "the launcher did not answer, but the order may take effect";
     Problem::new(Code::DeadlinePassed, detail)
         .with_outcome(Outcome::Unknown)
-        .without_key()
+        .non_idempotent()
         .response()
 }
 
 /// Sends one line and reads one document.
-async fn tell(mut stream: UnixStream, line: &str) -> io::Result<Bytes> {
+async fn send_command(mut stream: UnixStream, line: &str) -> io::Result<Bytes> {
     stream.write_all(format!("{line}\n").as_bytes()).await?;
     let mut answer = Vec::new();
     stream.take(ANSWER_BYTES_MAX).read_to_end(&mut answer).await?;

@@ -15,7 +15,7 @@
 //!    client's address for the nodes; `session` remembers which state a browser has seen, so that
 //!    no other node shows it an older one.
 //! 4. `forward` tries nodes until one gives an answer or the deadline passes, over the connection
-//!    that requests share (`trunk_slot`, `leaderboard_app_http::mux`) or over a separate one (`client`);
+//!    that requests share (`mux_slot`, `leaderboard_app_http::mux`) or over a separate one (`client`);
 //!    `tried` interprets their answers; `failover` ends tries that wait for a replaced leader;
 //!    `budget` limits retries; `reply` streams the answer to the client.
 //! 5. `nodes`, `node` and `health` track which nodes answer, from requests and from probes; `ejection`
@@ -28,12 +28,13 @@
 //!
 //! Deliberately not supported: HTTP/2, sticky sessions, and caching.
 
+mod attempt;
 mod budget;
+mod circuit_breaker;
 mod client;
 mod cluster;
 mod config;
 mod counters;
-mod ejection;
 mod failover;
 mod forward;
 #[cfg(feature = "fuzz")]
@@ -41,20 +42,19 @@ pub mod fuzz;
 mod health;
 mod launcher;
 mod members;
-mod meters;
 mod mux_slot;
 mod node;
 mod nodes;
 mod origin;
 mod problem;
+mod prometheus;
 mod reply;
 mod request;
+mod retry_state;
 mod rotation;
 mod server;
 mod session;
 mod status;
-mod tried;
-mod tries;
 
 use std::future::Future;
 use std::net::SocketAddr;
@@ -105,8 +105,8 @@ impl From<ProtectionError> for BalancerError {
 }
 
 /// Loads the certificate authorities: required if a node speaks TLS, refused if none does.
-fn authorities(config: &BalancerConfig) -> Result<Option<Authorities>, BalancerError> {
-    let speaks_tls = config.nodes.iter().find(|node| node.speaks_tls());
+fn load_authorities(config: &BalancerConfig) -> Result<Option<Authorities>, BalancerError> {
+    let speaks_tls = config.nodes.iter().find(|node| node.uses_tls());
     let usage = |message| Err(BalancerError::Usage(message));
     match (speaks_tls, &config.nodes_ca) {
         (None, None) => Ok(None),
@@ -157,15 +157,15 @@ impl Balancer {
     /// [`BalancerError`]: there are no nodes, the balancer itself is among them, the port is taken,
     /// or other machines can reach it and no option controls their access.
     pub async fn bind(config: BalancerConfig) -> Result<Self, BalancerError> {
-        recorder::collect();
+        recorder::init_recorder();
         if config.nodes.is_empty() {
             return Err(BalancerError::NoNodes);
         }
-        let authorities = authorities(&config)?;
+        let authorities = load_authorities(&config)?;
         let listen_failed = |source| BalancerError::Listen { address: config.listen, source };
         let listener = Listener::bind(config.listen).await.map_err(listen_failed)?;
         let address = listener.local_addr();
-        if config.nodes.iter().any(|node| node.is(address)) {
+        if config.nodes.iter().any(|node| node.is_socket_addr(address)) {
             return Err(BalancerError::ListensOnNode(address));
         }
         let guard = Guard::open(&config.protection, address)?;

@@ -20,12 +20,12 @@ use tokio::time::sleep;
 use tracing::{info, warn};
 
 use super::client::NodeClient;
-use super::cluster::{Choice, UNCONFIRMED};
+use super::cluster::{ServedCluster, UNCONFIRMED};
 use super::config::BalancerConfig;
 use super::health;
 use super::node::Node;
 use super::nodes::Nodes;
-use super::status::describe_itself;
+use super::status::fetch_cluster_view;
 
 /// Log filters depend on this name.
 const LOG_TARGET: &str = "leaderboard_app::balancer::members";
@@ -34,7 +34,7 @@ const LOG_TARGET: &str = "leaderboard_app::balancer::members";
 const NODES_MAX: usize = 64;
 
 /// Follows the members, and probes all nodes in use.
-pub(crate) struct Members {
+pub(crate) struct MemberDiscovery {
     pub(crate) nodes: Arc<Nodes>,
     pub(crate) client: NodeClient,
     pub(crate) connector: Connector,
@@ -43,12 +43,12 @@ pub(crate) struct Members {
     pub(crate) own: SocketAddr,
 }
 
-impl Members {
+impl MemberDiscovery {
     /// Runs for ever; dropping it stops the probes.
-    pub(crate) async fn follow(self) {
+    pub(crate) async fn run(self) {
         let mut probes = JoinSet::new();
         for node in self.nodes.all().iter() {
-            probes.spawn(self.probe(node));
+            probes.spawn(self.probe_task(node));
         }
         // Nodes of the configuration that have left, with their numbers.
         let mut past = Vec::new();
@@ -60,10 +60,10 @@ impl Members {
             let all = self.nodes.all();
             let (mut used, mut left): (Vec<_>, Vec<_>) = (all.to_vec(), Vec::new());
             past.retain(|(address, _)| !all.iter().any(|node| node.address() == address));
-            let choice = self.nodes.choice();
-            let told = self.ask(&all, choice.as_ref()).await;
+            let choice = self.nodes.served_cluster();
+            let told = self.fetch_reports(&all, choice.as_ref()).await;
             // The members of a stranger would outvote the balancer's own nodes for good.
-            let Some(told) = told.filter(|told| self.confirm(choice.as_ref(), told)) else {
+            let Some(told) = told.filter(|told| self.confirm_cluster(choice.as_ref(), told)) else {
                 let has_id = all.iter().any(|node| node.cluster_id().is_some());
                 if has_id && !std::mem::replace(&mut is_warned, true) {
                     warn!(target: LOG_TARGET, "refusing writes and linearizable reads: {UNCONFIRMED}");
@@ -86,10 +86,11 @@ impl Members {
             for (address, id) in back {
                 used.push(Arc::new(Node::new(address, &self.connector, id)));
             }
-            self.add(&told, &all, &mut used, &mut left, &mut refused).await;
+            self.add_new_members(&told, &all, &mut used, &mut left, &mut refused).await;
             // A node in --nodes may turn out to be one that was found under another name.
             let mut ids = BTreeSet::new();
-            let is_twin = |node: &mut Arc<Node>| told.id_of(node).is_some_and(|id| !ids.insert(id));
+            let is_twin =
+                |node: &mut Arc<Node>| told.verified_id(node).is_some_and(|id| !ids.insert(id));
             left.extend(used.extract_if(.., is_twin));
             let is_gone = |node: &Arc<Node>| node.id().is_some_and(|id| told.has_left(id));
             if !used.iter().all(is_gone) {
@@ -97,13 +98,13 @@ impl Members {
             }
             for node in &left {
                 info!(target: LOG_TARGET, node = %node.address(), "not using a node that is no longer a member");
-                node.leave();
+                node.mark_removed();
                 if self.config.nodes.contains(node.address()) {
                     past.push((node.address().clone(), node.id()));
                 }
             }
             for node in used.iter().filter(|node| !all.iter().any(|old| Arc::ptr_eq(old, node))) {
-                probes.spawn(self.probe(node));
+                probes.spawn(self.probe_task(node));
             }
             if !left.is_empty() || used.len() > all.len() {
                 self.nodes.replace(used);
@@ -112,19 +113,19 @@ impl Members {
     }
 
     /// Whether the cluster that has named these members is confirmed, or no node has an id.
-    fn confirm(&self, asked: Option<&Choice>, told: &MemberReports) -> bool {
-        let Some(Choice { id, is_confirmed }) = asked.cloned() else {
+    fn confirm_cluster(&self, asked: Option<&ServedCluster>, told: &MemberReports) -> bool {
+        let Some(ServedCluster { id, is_confirmed }) = asked.cloned() else {
             return self.nodes.all().iter().all(|node| node.cluster_id().is_none());
         };
         if !is_confirmed {
-            self.nodes.hear_members(&id, |address| told.has_member_at(address));
+            self.nodes.observe_members(&id, |address| told.has_member_at(address));
         }
-        self.nodes.choice() == Some(Choice { id, is_confirmed: true })
+        self.nodes.served_cluster() == Some(ServedCluster { id, is_confirmed: true })
     }
 
     /// Adds members that are not in use yet. `left` gets the nodes that they replace, and `refused`
     /// why others cannot be used.
-    async fn add(
+    async fn add_new_members(
         &self,
         told: &MemberReports,
         all: &[Arc<Node>],
@@ -132,18 +133,18 @@ impl Members {
         left: &mut Vec<Arc<Node>>,
         refused: &mut BTreeMap<u64, String>,
     ) {
-        let places = told.places();
+        let places = told.agreed_addresses();
         refused.retain(|id, _| places.iter().any(|place| place.id == *id));
         for place in places {
             let is_it = |node: &Arc<Node>| node.id() == Some(place.id);
             let is_used = |node: &Arc<Node>| {
-                told.id_of(node) == Some(place.id)
+                told.verified_id(node) == Some(place.id)
                     || node.address().authority().as_str() == authority(&place.http)
             };
             if used.iter().any(is_used) || used.len() >= NODES_MAX {
                 continue;
             }
-            match self.find(&place, all).await {
+            match self.validate_member(&place, all).await {
                 Ok(node) => {
                     refused.remove(&place.id);
                     left.extend(used.extract_if(.., |node| is_it(node)));
@@ -161,8 +162,8 @@ impl Members {
         }
     }
 
-    fn probe(&self, node: &Arc<Node>) -> impl Future<Output = ()> + Send + use<> {
-        health::probe(
+    fn probe_task(&self, node: &Arc<Node>) -> impl Future<Output = ()> + Send + use<> {
+        health::run_probe_loop(
             Arc::clone(node),
             Arc::clone(&self.nodes),
             self.client.clone(),
@@ -173,7 +174,11 @@ impl Members {
     /// Asks all nodes that answer who the members are.
     /// `None` if the nodes will have an id, and none is known yet: a stranger that changed the list
     /// now could be half of it later.
-    async fn ask(&self, all: &[Arc<Node>], choice: Option<&Choice>) -> Option<MemberReports> {
+    async fn fetch_reports(
+        &self,
+        all: &[Arc<Node>],
+        choice: Option<&ServedCluster>,
+    ) -> Option<MemberReports> {
         let (mut answers, mut asked) = (JoinSet::new(), 0);
         for node in all.iter().filter(|node| node.is_healthy()) {
             asked += 1;
@@ -184,7 +189,7 @@ impl Members {
             let (key, limit) = (self.config.nodes_key.clone(), self.config.probe_timeout);
             let cluster = choice.map(|choice| choice.id.clone());
             answers.spawn(async move {
-                describe_itself(&address, &client, key, cluster, limit).await.ok()
+                fetch_cluster_view(&address, &client, key, cluster, limit).await.ok()
             });
         }
         let answers = answers.join_all().await;
@@ -201,22 +206,26 @@ impl Members {
     }
 
     /// Whether this is the address of the balancer itself, which would forward requests to itself.
-    fn is_own(&self, address: &NodeAddress, ip: IpAddr) -> bool {
+    fn is_own_address(&self, address: &NodeAddress, ip: IpAddr) -> bool {
         let is_here = || UdpSocket::bind((ip, 0)).is_ok();
         address.authority().port_u16() == Some(self.own.port())
             && (ip == self.own.ip() || self.own.ip().is_unspecified() && is_here())
     }
 
     /// The node at this place, if it may be used.
-    async fn find(&self, place: &MemberAddresses, all: &[Arc<Node>]) -> Result<Node, String> {
-        let all_speak_tls = self.config.nodes.iter().all(NodeAddress::speaks_tls);
+    async fn validate_member(
+        &self,
+        place: &MemberAddresses,
+        all: &[Arc<Node>],
+    ) -> Result<Node, String> {
+        let all_speak_tls = self.config.nodes.iter().all(NodeAddress::uses_tls);
         let with_scheme = match all_speak_tls && !place.http.contains("://") {
             true => format!("https://{}", place.http),
             false => place.http.clone(),
         };
         let address: NodeAddress =
             with_scheme.parse().map_err(|_| "its HTTP address is malformed".to_owned())?;
-        if all_speak_tls && !address.speaks_tls() {
+        if all_speak_tls && !address.uses_tls() {
             return Err("it does not use TLS, and the nodes in --nodes do".to_owned());
         }
         let resolver = self.connector.resolver();
@@ -233,13 +242,13 @@ impl Members {
             ));
         }
         let is_here = all.iter().any(|node| is_loopback(node.address()));
-        if http.iter().any(|ip| self.is_own(&address, *ip))
-            || !http.iter().all(|ip| may_be_a_node(*ip, is_here))
+        if http.iter().any(|ip| self.is_own_address(&address, *ip))
+            || !http.iter().all(|ip| is_valid_node_ip(*ip, is_here))
         {
             return Err("no node can have this HTTP address: set its --advertise-http".to_owned());
         }
         let node = Node::new(address, &self.connector, None);
-        health::check(&node, &self.nodes, &self.client, self.config.probe_timeout).await?;
+        health::check_ready(&node, &self.nodes, &self.client, self.config.probe_timeout).await?;
         match node.id() {
             Some(id) if id == place.id => Ok(node),
             _ => Err("another server answers at its HTTP address".to_owned()),
@@ -249,7 +258,7 @@ impl Members {
 
 /// The part of `GET /v1/cluster` that is used here.
 #[derive(Debug, Deserialize)]
-struct Description {
+struct ClusterDescription {
     members: Vec<Member>,
     #[serde(default)]
     links: Vec<Link>,
@@ -287,13 +296,13 @@ struct MemberReports {
     cluster: Option<HeaderValue>,
     /// The number of nodes that answer probes. Some may not have described the cluster.
     asked: usize,
-    descriptions: Vec<Description>,
+    descriptions: Vec<ClusterDescription>,
 }
 
 impl MemberReports {
     /// The number of a node that is up and known to be of this cluster. Any other may be a stranger
     /// that has no cluster id yet, and must not take the place of the member with its number.
-    fn id_of(&self, node: &Node) -> Option<u64> {
+    fn verified_id(&self, node: &Node) -> Option<u64> {
         let is_known = self.cluster.is_some() || !self.descriptions.is_empty();
         node.id()
             .filter(|_| is_known && !node.is_down() && node.claim().id() == self.cluster.as_ref())
@@ -304,9 +313,9 @@ impl MemberReports {
     }
 
     /// The places on which more than half of the nodes agree.
-    fn places(&self) -> Vec<MemberAddresses> {
+    fn agreed_addresses(&self) -> Vec<MemberAddresses> {
         let mut votes = BTreeMap::<MemberAddresses, usize>::new();
-        for Description { members, links } in &self.descriptions {
+        for ClusterDescription { members, links } in &self.descriptions {
             let places = members.iter().filter_map(|Member { id, http }| {
                 let link = links.iter().find(|link| link.id == *id && link.connected)?;
                 Some(MemberAddresses { id: *id, http: http.clone()?, raft: link.address.clone() })
@@ -323,7 +332,7 @@ impl MemberReports {
 
     /// Whether more than half of the nodes say that this one is a member.
     fn is_member(&self, id: u64) -> bool {
-        let has = |it: &&Description| it.members.iter().any(|member| member.id == id);
+        let has = |it: &&ClusterDescription| it.members.iter().any(|member| member.id == id);
         self.is_majority(self.descriptions.iter().filter(has).count())
     }
 
@@ -331,13 +340,13 @@ impl MemberReports {
     fn has_member_at(&self, address: &NodeAddress) -> bool {
         let is_it =
             |it: &Member| it.http.as_deref().map(authority) == Some(address.authority().as_str());
-        let has = |it: &&Description| it.members.iter().any(is_it);
+        let has = |it: &&ClusterDescription| it.members.iter().any(is_it);
         self.is_majority(self.descriptions.iter().filter(has).count())
     }
 
     /// Whether more than half of the nodes say that this one is not a member.
     fn has_left(&self, id: u64) -> bool {
-        let lacks = |it: &&Description| it.members.iter().all(|member| member.id != id);
+        let lacks = |it: &&ClusterDescription| it.members.iter().all(|member| member.id != id);
         self.is_majority(self.descriptions.iter().filter(lacks).count())
     }
 }
@@ -355,7 +364,7 @@ fn is_loopback(address: &NodeAddress) -> bool {
 
 /// Whether a node can be at this address. Machines in a cloud answer their own questions at a
 /// link-local address.
-fn may_be_a_node(ip: IpAddr, is_here: bool) -> bool {
+fn is_valid_node_ip(ip: IpAddr, is_here: bool) -> bool {
     let is_special = match ip {
         IpAddr::V4(ip) => ip.is_link_local() || ip.is_broadcast(),
         IpAddr::V6(ip) => ip.is_unicast_link_local(),
@@ -369,48 +378,57 @@ mod tests {
 
     use super::*;
 
-    fn told(asked: usize, descriptions: Vec<Value>) -> MemberReports {
+    fn member_reports(asked: usize, descriptions: Vec<Value>) -> MemberReports {
         let read = |it| serde_json::from_value(it).unwrap();
         let descriptions = descriptions.into_iter().map(read).collect();
         MemberReports { cluster: None, asked, descriptions }
     }
 
-    fn says(id: u64, http: &str, connected: bool) -> Value {
+    fn description_json(id: u64, http: &str, connected: bool) -> Value {
         let link = json!({ "id": id, "address": "a:7", "connected": connected });
         json!({ "members": [{ "id": id, "http": http }], "links": [link, link] })
     }
 
     #[test]
-    fn more_than_half_must_name_the_same_address() {
+    fn member_address_needs_majority_agreement() {
         let found = |asked, descriptions| {
-            let places = told(asked, descriptions).places();
+            let places = member_reports(asked, descriptions).agreed_addresses();
             places.into_iter().map(|place| place.http).collect::<Vec<_>>()
         };
-        let (right, wrong) = (says(4, "a:8", true), says(4, "b:80", true));
+        let (right, wrong) = (description_json(4, "a:8", true), description_json(4, "b:80", true));
         assert_eq!(found(3, vec![right.clone(), wrong.clone(), right.clone()]), ["a:8"]);
         assert_eq!(found(1, vec![right.clone()]), ["a:8"]);
         let nothing: [&str; 0] = [];
         assert_eq!(found(2, vec![right.clone(), wrong.clone()]), nothing);
         assert_eq!(found(3, vec![right]), nothing, "the others have not said anything");
-        assert_eq!(found(1, vec![says(4, "a:8", false)]), nothing, "nobody has reached it");
+        assert_eq!(
+            found(1, vec![description_json(4, "a:8", false)]),
+            nothing,
+            "nobody has reached it"
+        );
         let mut twice = wrong;
         twice["members"] = json!([{ "id": 4, "http": "b:80" }, { "id": 4, "http": "b:80" }]);
         assert_eq!(found(2, vec![twice]), nothing);
     }
 
     #[test]
-    fn one_node_cannot_remove_another() {
-        let (with, without) = (says(1, "a:8", true), says(2, "a:9", true));
-        assert!(told(3, vec![without.clone(), with.clone(), without.clone()]).has_left(1));
-        assert!(!told(3, vec![without.clone(), with.clone(), with]).has_left(1));
-        assert!(!told(2, vec![without]).has_left(1));
-        assert!(!told(0, vec![]).has_left(1));
-        assert!(told(1, vec![says(1, "a:8", true)]).is_member(1) && !told(0, vec![]).is_member(1));
+    fn member_removal_needs_majority_agreement() {
+        let (with, without) = (description_json(1, "a:8", true), description_json(2, "a:9", true));
+        assert!(
+            member_reports(3, vec![without.clone(), with.clone(), without.clone()]).has_left(1)
+        );
+        assert!(!member_reports(3, vec![without.clone(), with.clone(), with]).has_left(1));
+        assert!(!member_reports(2, vec![without]).has_left(1));
+        assert!(!member_reports(0, vec![]).has_left(1));
+        assert!(
+            member_reports(1, vec![description_json(1, "a:8", true)]).is_member(1)
+                && !member_reports(0, vec![]).is_member(1)
+        );
     }
 
     #[test]
-    fn some_addresses_are_never_those_of_a_node() {
-        let may_be = |ip: &str, is_here| may_be_a_node(ip.parse().unwrap(), is_here);
+    fn special_purpose_ips_are_rejected_as_node_addresses() {
+        let may_be = |ip: &str, is_here| is_valid_node_ip(ip.parse().unwrap(), is_here);
         for ip in ["0.0.0.0", "224.0.0.1", "255.255.255.255", "169.254.1.1", "fe80::1", "::"] {
             assert!(!may_be(ip, true), "{ip}");
         }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use http::HeaderValue;
 use leaderboard_app_http::address::NodeAddress;
 use leaderboard_app_http::connector::Connector;
-use leaderboard_app_http::mux::Trunk;
+use leaderboard_app_http::mux::MuxClient;
 use tokio::time::{Instant, timeout};
 use tracing::debug;
 
@@ -21,75 +21,75 @@ const PAUSE_WITHOUT_TRUNKS: Duration = Duration::from_secs(30);
 
 /// Holds the trunk to one node. While there is none, requests use separate connections.
 #[derive(Debug)]
-pub(crate) struct TrunkSlot {
+pub(crate) struct MuxSlot {
     connector: Connector,
-    state: Arc<Mutex<TrunkState>>,
+    state: Arc<Mutex<MuxState>>,
 }
 
 #[derive(Debug)]
-enum TrunkState {
+enum MuxState {
     Closed { until: Option<Instant> },
     Opening,
-    Open(Arc<Trunk>),
+    Open(Arc<MuxClient>),
 }
 
-impl TrunkSlot {
+impl MuxSlot {
     pub(crate) fn new(connector: Connector) -> Self {
-        Self { connector, state: Arc::new(Mutex::new(TrunkState::Closed { until: None })) }
+        Self { connector, state: Arc::new(Mutex::new(MuxState::Closed { until: None })) }
     }
 
     /// The trunk to the node at `address`, if it is open. Otherwise begins to open one with this
     /// API key; any client's key will do, because each request on the trunk carries its own.
-    pub(crate) fn trunk(
+    pub(crate) fn get_or_connect(
         &self,
         address: &NodeAddress,
         key: Option<&HeaderValue>,
-    ) -> Option<Arc<Trunk>> {
+    ) -> Option<Arc<MuxClient>> {
         let mut state = lock(&self.state);
         match &*state {
-            TrunkState::Open(trunk) if !trunk.is_closed() => return Some(Arc::clone(trunk)),
-            TrunkState::Opening => return None,
-            TrunkState::Closed { until } if until.is_some_and(|until| Instant::now() < until) => {
+            MuxState::Open(trunk) if !trunk.is_closed() => return Some(Arc::clone(trunk)),
+            MuxState::Opening => return None,
+            MuxState::Closed { until } if until.is_some_and(|until| Instant::now() < until) => {
                 return None;
             }
-            TrunkState::Open(_) | TrunkState::Closed { .. } => {}
+            MuxState::Open(_) | MuxState::Closed { .. } => {}
         }
-        *state = TrunkState::Opening;
+        *state = MuxState::Opening;
         drop(state);
         let (connector, address) = (self.connector.clone(), address.clone());
-        tokio::spawn(open(Arc::clone(&self.state), connector, address, key.cloned()));
+        tokio::spawn(open_mux(Arc::clone(&self.state), connector, address, key.cloned()));
         None
     }
 
     /// Stops using the trunk for new requests, because the node does not answer. Requests in
     /// progress keep it until they time out.
-    pub(crate) fn give_up(&self) {
+    pub(crate) fn invalidate(&self) {
         let mut state = lock(&self.state);
-        if matches!(*state, TrunkState::Open(_)) {
-            *state = TrunkState::Closed { until: None };
+        if matches!(*state, MuxState::Open(_)) {
+            *state = MuxState::Closed { until: None };
         }
     }
 }
 
-async fn open(
-    state: Arc<Mutex<TrunkState>>,
+async fn open_mux(
+    state: Arc<Mutex<MuxState>>,
     connector: Connector,
     address: NodeAddress,
     key: Option<HeaderValue>,
 ) {
-    let opened = timeout(OPEN_TIMEOUT, Trunk::open(&connector, &address, key)).await;
+    let opened = timeout(OPEN_TIMEOUT, MuxClient::open(&connector, &address, key)).await;
     let next = match opened {
         Ok(Ok(Some(trunk))) => {
             debug!(target: "leaderboard_app::balancer::line", node = %address, "a trunk is open");
-            TrunkState::Open(Arc::new(trunk))
+            MuxState::Open(Arc::new(trunk))
         }
-        Ok(Ok(None)) => TrunkState::Closed { until: Some(Instant::now() + PAUSE_WITHOUT_TRUNKS) },
-        Ok(Err(_)) | Err(_) => TrunkState::Closed { until: Some(Instant::now() + PAUSE) },
+        Ok(Ok(None)) => MuxState::Closed { until: Some(Instant::now() + PAUSE_WITHOUT_TRUNKS) },
+        Ok(Err(_)) | Err(_) => MuxState::Closed { until: Some(Instant::now() + PAUSE) },
     };
     *lock(&state) = next;
 }
 
-fn lock(state: &Mutex<TrunkState>) -> MutexGuard<'_, TrunkState> {
+fn lock(state: &Mutex<MuxState>) -> MutexGuard<'_, MuxState> {
     // A state is always replaced as a whole.
     state.lock().unwrap_or_else(PoisonError::into_inner)
 }

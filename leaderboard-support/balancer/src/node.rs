@@ -8,22 +8,22 @@ use http::{HeaderMap, HeaderName, HeaderValue};
 use leaderboard_app_http::address::NodeAddress;
 use leaderboard_app_http::connector::Connector;
 use leaderboard_app_http::headers::{RAFT_LEADER, RAFT_NODE};
-use leaderboard_app_http::mux::Trunk;
+use leaderboard_app_http::mux::MuxClient;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 use tracing::{info, warn};
 
-use super::cluster::{self, Claim};
-use super::counters::Counted;
-use super::ejection::{Availability, EjectionState, FIRST_SHARE, Transition};
+use super::cluster::{self, ClusterClaim};
+use super::counters::GaugeGuard;
 use super::rotation;
-use crate::mux_slot::TrunkSlot;
+use crate::circuit_breaker::{Availability, CircuitBreaker, FIRST_SHARE, Transition};
+use crate::mux_slot::MuxSlot;
 
 /// The log target of everything about nodes.
 const LOG: &str = "leaderboard_app::balancer::nodes";
 
 /// The number in a header.
-pub(crate) fn number(headers: &HeaderMap, name: &HeaderName) -> Option<u64> {
+pub(crate) fn header_u64(headers: &HeaderMap, name: &HeaderName) -> Option<u64> {
     headers.get(name)?.to_str().ok()?.parse().ok()
 }
 
@@ -33,13 +33,13 @@ pub(crate) struct Node {
     address: NodeAddress,
     /// The node's number in the cluster; 0 until it has answered.
     id: AtomicU64,
-    claim: Mutex<Claim>,
+    claim: Mutex<ClusterClaim>,
     /// The node answers, but knows no leader.
     has_no_leader: AtomicBool,
     /// The node is no longer in use. It may still have requests.
     has_left: watch::Sender<bool>,
-    trunk_slot: TrunkSlot,
-    ejection: Mutex<EjectionState>,
+    mux_slot: MuxSlot,
+    ejection: Mutex<CircuitBreaker>,
     /// Wakes the prober when a request has found the node down.
     went_down: Notify,
     /// Whether the last probe got no answer at all.
@@ -60,8 +60,8 @@ impl Node {
             claim: Mutex::default(),
             has_no_leader: AtomicBool::new(false),
             has_left: watch::Sender::new(false),
-            trunk_slot: TrunkSlot::new(connector.clone()),
-            ejection: Mutex::new(EjectionState::new(Instant::now())),
+            mux_slot: MuxSlot::new(connector.clone()),
+            ejection: Mutex::new(CircuitBreaker::new(Instant::now())),
             went_down: Notify::new(),
             silent: watch::Sender::new(false),
             waiting: AtomicUsize::new(0),
@@ -87,60 +87,64 @@ impl Node {
 
     /// The id of the node's cluster, if it has told it.
     pub(crate) fn cluster_id(&self) -> Option<String> {
-        self.claim().id().map(cluster::text)
+        self.claim().id().map(cluster::display_id)
     }
 
-    pub(crate) fn claim(&self) -> MutexGuard<'_, Claim> {
+    pub(crate) fn claim(&self) -> MutexGuard<'_, ClusterClaim> {
         // A claim is always replaced as a whole.
         self.claim.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Ends the streams that clients follow at this node, because it is no longer in use.
-    pub(crate) fn leave(&self) {
+    pub(crate) fn mark_removed(&self) {
         self.has_left.send_replace(true);
     }
 
     /// Whether the node is no longer in use, and has answered all its requests.
-    pub(crate) fn is_done(&self) -> bool {
+    pub(crate) fn is_drained(&self) -> bool {
         *self.has_left.borrow() && self.in_flight.load(Ordering::Relaxed) == 0
     }
 
     /// The trunk to this node, if it is open. If not, begins to open one with this key.
-    pub(crate) fn trunk(&self, key: Option<&HeaderValue>) -> Option<Arc<Trunk>> {
-        self.trunk_slot.trunk(&self.address, key)
+    pub(crate) fn mux(&self, key: Option<&HeaderValue>) -> Option<Arc<MuxClient>> {
+        self.mux_slot.get_or_connect(&self.address, key)
     }
 
     pub(crate) fn is_healthy(&self) -> bool {
-        self.ejection().availability == Availability::In
+        self.lock_breaker().availability == Availability::In
     }
 
     pub(crate) fn is_down(&self) -> bool {
-        self.ejection().availability == Availability::Down
+        self.lock_breaker().availability == Availability::Down
     }
 
-    pub(crate) fn look(&self, now: Instant, slow_start: Duration) -> (Availability, u32) {
-        let ejection = self.ejection();
+    pub(crate) fn availability_and_share(
+        &self,
+        now: Instant,
+        slow_start: Duration,
+    ) -> (Availability, u32) {
+        let ejection = self.lock_breaker();
         match ejection.availability {
-            Availability::In => (Availability::In, ejection.share(now, slow_start)),
+            Availability::In => (Availability::In, ejection.traffic_share(now, slow_start)),
             out => (out, FIRST_SHARE),
         }
     }
 
     /// A node that was out gets one request at a time until it has answered one: probes show little
     /// about a node that hangs.
-    pub(crate) fn is_on_trial(&self) -> bool {
-        self.waiting.load(Ordering::Relaxed) > 0 && self.ejection().is_half_open
+    pub(crate) fn is_half_open_and_busy(&self) -> bool {
+        self.waiting.load(Ordering::Relaxed) > 0 && self.lock_breaker().is_half_open
     }
 
     /// Records that a probe failed, and why.
     pub(crate) fn mark_down(&self, error: &str) {
-        let is_news = self.ejection().probe_failed(Instant::now(), error);
-        self.is_out(is_news, error);
+        let is_news = self.lock_breaker().on_probe_failure(Instant::now(), error);
+        self.on_breaker_open(is_news, error);
     }
 
-    fn is_out(&self, is_news: bool, error: &str) {
+    fn on_breaker_open(&self, is_news: bool, error: &str) {
         // A connection can be dead while new ones work, and TCP takes long to notice.
-        self.trunk_slot.give_up();
+        self.mux_slot.invalidate();
         if is_news {
             warn!(target: LOG, node = %self.address, error, "node is down");
             self.went_down.notify_one();
@@ -148,35 +152,35 @@ impl Node {
     }
 
     /// Counts an answer that reports an error of the node itself. Its request began at `begun`.
-    fn troubled(&self, begun: Instant, error: &str) {
+    fn record_server_error(&self, begun: Instant, error: &str) {
         self.failures.fetch_add(1, Ordering::Relaxed);
-        let is_too_many = self.ejection().count_error();
+        let is_too_many = self.lock_breaker().count_error();
         if is_too_many {
-            self.take_out(begun, error);
+            self.trip_breaker(begun, error);
         }
     }
 
     /// Takes the node out because a request that began at `begun` failed.
-    fn take_out(&self, begun: Instant, error: &str) {
-        let mut ejection = self.ejection();
+    fn trip_breaker(&self, begun: Instant, error: &str) {
+        let mut ejection = self.lock_breaker();
         ejection.consecutive_errors = 0;
-        if ejection.is_back_since(begun) {
+        if ejection.is_readmitted_since(begun) {
             return; // The node has returned since then, on new connections.
         }
-        let is_news = ejection.request_failed(Instant::now(), error);
+        let is_news = ejection.on_request_failure(Instant::now(), error);
         drop(ejection);
-        self.is_out(is_news, error);
+        self.on_breaker_open(is_news, error);
     }
 
     /// Records that the node answered a probe.
     pub(crate) fn mark_healthy(&self) {
-        let change = self.ejection().probe_answered(Instant::now());
+        let change = self.lock_breaker().on_probe_success(Instant::now());
         match change {
-            Transition::Nothing => {}
-            Transition::Back(down_for) => {
+            Transition::Unchanged => {}
+            Transition::HalfOpened(down_for) => {
                 info!(target: LOG, node = %self.address, ?down_for, "node answers again");
             }
-            Transition::Rests(rest) => {
+            Transition::StaysOpen(rest) => {
                 warn!(target: LOG, node = %self.address, ?rest, "node answers probes, but requests to it \
                     fail: not using it for a while");
             }
@@ -184,15 +188,15 @@ impl Node {
     }
 
     /// Records the node's number from one of its answers.
-    pub(crate) fn hear_id(&self, headers: &HeaderMap) {
-        if let Some(id) = number(headers, &RAFT_NODE) {
+    pub(crate) fn observe_id(&self, headers: &HeaderMap) {
+        if let Some(id) = header_u64(headers, &RAFT_NODE) {
             self.id.store(id, Ordering::Relaxed);
         }
     }
 
     /// Records the node's number, and whether it knows a leader, from its answer to a probe.
-    pub(crate) fn hear_probed(&self, headers: &HeaderMap) {
-        self.hear_id(headers);
+    pub(crate) fn observe_probe(&self, headers: &HeaderMap) {
+        self.observe_id(headers);
         let has_no_leader = headers.contains_key(RAFT_NODE) && !headers.contains_key(RAFT_LEADER);
         self.has_no_leader.store(has_no_leader, Ordering::Relaxed);
     }
@@ -203,18 +207,18 @@ impl Node {
     }
 
     /// Records that the node sent no answer at all to a probe.
-    pub(crate) fn mark_silent(&self, error: &str) {
+    pub(crate) fn mark_unresponsive(&self, error: &str) {
         self.mark_down(error);
         self.silent.send_if_modified(|silent| !std::mem::replace(silent, true));
     }
 
     /// Records that the node answered a probe, even if it is not ready.
-    pub(crate) fn mark_not_silent(&self) {
+    pub(crate) fn mark_responsive(&self) {
         self.silent.send_if_modified(|silent| std::mem::replace(silent, false));
     }
 
     /// Resolves when the node stops answering probes.
-    pub(crate) async fn falls_silent(&self) {
+    pub(crate) async fn wait_unresponsive(&self) {
         let mut silent = self.silent.subscribe();
         while silent.changed().await.is_ok() {
             if *silent.borrow_and_update() {
@@ -225,27 +229,27 @@ impl Node {
     }
 
     /// Resolves when the node is marked down, at once if that happened since the last call.
-    pub(crate) async fn went_down(&self) {
+    pub(crate) async fn wait_down(&self) {
         self.went_down.notified().await;
     }
 
     /// Counts one try until the returned value is dropped.
-    pub(crate) fn start_try(self: &Arc<Self>) -> Try {
+    pub(crate) fn start_attempt(self: &Arc<Self>) -> Attempt {
         self.tries.fetch_add(1, Ordering::Relaxed);
         self.in_flight.fetch_add(1, Ordering::Relaxed);
-        Try { node: Arc::clone(self), begun: Instant::now() }
+        Attempt { node: Arc::clone(self), begun: Instant::now() }
     }
 
     /// Counts one request that waits for its answer to begin, until the returned value is dropped.
-    pub(crate) fn wait(&self) -> Counted<'_> {
-        Counted::new(&self.waiting)
+    pub(crate) fn track_pending(&self) -> GaugeGuard<'_> {
+        GaugeGuard::new(&self.waiting)
     }
 
     /// A copy of everything, for status.
     pub(crate) fn snapshot(&self, slow_start: Duration) -> NodeSnapshot {
-        let (ejection, now) = (self.ejection().clone(), Instant::now());
+        let (ejection, now) = (self.lock_breaker().clone(), Instant::now());
         let share = if ejection.availability == Availability::In {
-            ejection.share(now, slow_start)
+            ejection.traffic_share(now, slow_start)
         } else {
             0
         };
@@ -259,7 +263,7 @@ impl Node {
         }
     }
 
-    fn ejection(&self) -> MutexGuard<'_, EjectionState> {
+    fn lock_breaker(&self) -> MutexGuard<'_, CircuitBreaker> {
         // Nothing is done under the lock that could leave the record half written.
         self.ejection.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -268,7 +272,7 @@ impl Node {
 /// A node's counters at one moment.
 #[derive(Debug)]
 pub(crate) struct NodeSnapshot {
-    pub(crate) ejection: EjectionState,
+    pub(crate) ejection: CircuitBreaker,
     /// Relative to a full share; 0 while the node is out.
     pub(crate) share: f64,
     /// How long the node has been in or out.
@@ -287,16 +291,16 @@ impl NodeSnapshot {
 
 /// A try that a node has not answered in time.
 #[derive(Debug)]
-pub(crate) struct Late {
+pub(crate) struct TimedOutAttempt {
     node: Arc<Node>,
     begun: Instant,
 }
 
-impl Late {
+impl TimedOutAttempt {
     /// Counts the late try as an error of its node, because `other` has answered the same request.
-    pub(crate) fn was_slower_than(self, other: &Arc<Node>) {
+    pub(crate) fn blame_timeout(self, other: &Arc<Node>) {
         if !Arc::ptr_eq(&self.node, other) {
-            self.node.troubled(
+            self.node.record_server_error(
                 self.begun,
                 "timed out repeatedly on requests that other nodes could \
                     answer",
@@ -307,47 +311,47 @@ impl Late {
 
 /// A request that a node is handling, until dropped.
 #[derive(Debug)]
-pub(crate) struct Try {
+pub(crate) struct Attempt {
     node: Arc<Node>,
     begun: Instant,
 }
 
-impl Try {
+impl Attempt {
     /// Resolves when the node stops answering probes, or is no longer in use.
-    pub(crate) fn ends(&self) -> impl Future<Output = ()> + Send + use<> {
+    pub(crate) fn wait_node_gone(&self) -> impl Future<Output = ()> + Send + use<> {
         let node = Arc::clone(&self.node);
         async move {
             let mut has_left = node.has_left.subscribe();
             tokio::select! {
-                () = node.falls_silent() => {}
+                () = node.wait_unresponsive() => {}
                 _ = has_left.wait_for(|left| *left) => {}
             }
         }
     }
 
     /// Records that the node broke the connection or did not answer.
-    pub(crate) fn failed(&self, error: &str) {
+    pub(crate) fn record_failure(&self, error: &str) {
         self.node.failures.fetch_add(1, Ordering::Relaxed);
-        self.node.take_out(self.begun, error);
+        self.node.trip_breaker(self.begun, error);
     }
 
     /// Records that the node's answer reports an error of the node itself.
-    pub(crate) fn troubled(&self, error: &str) {
-        self.node.troubled(self.begun, error);
+    pub(crate) fn record_server_error(&self, error: &str) {
+        self.node.record_server_error(self.begun, error);
     }
 
     /// Ends a try without an answer in time. It is an error only if another node answers.
-    pub(crate) fn late(&self) -> Late {
-        Late { node: Arc::clone(&self.node), begun: self.begun }
+    pub(crate) fn to_timed_out(&self) -> TimedOutAttempt {
+        TimedOutAttempt { node: Arc::clone(&self.node), begun: self.begun }
     }
 
     /// Records that the node answered as it should.
-    pub(crate) fn answered(&self) {
-        self.node.ejection().request_answered();
+    pub(crate) fn record_success(&self) {
+        self.node.lock_breaker().request_answered();
     }
 }
 
-impl Drop for Try {
+impl Drop for Attempt {
     fn drop(&mut self) {
         self.node.in_flight.fetch_sub(1, Ordering::Relaxed);
     }

@@ -12,10 +12,10 @@ use leaderboard_app_http::headers::RAFT_LEADER;
 use tokio::time::Instant;
 use tracing::warn;
 
-use super::cluster::{self, Choice, Claim};
-use super::ejection::Availability;
-use super::node::{Node, number};
+use super::cluster::{self, ClusterClaim, ServedCluster};
+use super::node::{Node, header_u64};
 use super::rotation;
+use crate::circuit_breaker::Availability;
 
 /// Log filters depend on this name.
 const LOG_TARGET: &str = "leaderboard_app::balancer::nodes";
@@ -32,7 +32,7 @@ pub(crate) struct Nodes {
     /// The last such number other than 0.
     last_leader: AtomicU64,
     /// The cluster that the balancer serves, once it is known.
-    cluster: RwLock<Option<Choice>>,
+    cluster: RwLock<Option<ServedCluster>>,
     /// Slow start: how long a node's share of the requests grows after its return.
     slow_start: Duration,
 }
@@ -62,7 +62,7 @@ impl Nodes {
     }
 
     /// How many nodes may fail while a majority is left.
-    pub(crate) fn minority(&self) -> usize {
+    pub(crate) fn tolerated_failures(&self) -> usize {
         self.all().len().saturating_sub(1) / 2
     }
 
@@ -72,13 +72,13 @@ impl Nodes {
     }
 
     /// Records the node's number and the leader from the headers of its answer.
-    pub(crate) fn hear(&self, node: &Node, headers: &HeaderMap) {
-        node.hear_id(headers);
-        self.hear_leader(number(headers, &RAFT_LEADER).unwrap_or(0));
+    pub(crate) fn observe_headers(&self, node: &Node, headers: &HeaderMap) {
+        node.observe_id(headers);
+        self.observe_leader(header_u64(headers, &RAFT_LEADER).unwrap_or(0));
     }
 
     /// Records the leader that a node names; 0 if it knows none.
-    pub(crate) fn hear_leader(&self, leader: u64) {
+    pub(crate) fn observe_leader(&self, leader: u64) {
         self.leader.store(leader, Ordering::Relaxed);
         if leader != 0 {
             self.last_leader.store(leader, Ordering::Relaxed);
@@ -91,45 +91,49 @@ impl Nodes {
     }
 
     /// Records that `leader` has replaced the node with the number `former`.
-    pub(crate) fn hear_successor(&self, leader: &Node, former: u64) {
-        self.hear_leader(leader.id().unwrap_or(0));
+    pub(crate) fn record_leader_change(&self, leader: &Node, former: u64) {
+        self.observe_leader(leader.id().unwrap_or(0));
         let is_deposed = |node: &&Arc<Node>| node.id() == Some(former) && node.id() != leader.id();
         self.all().iter().filter(is_deposed).for_each(|node| node.mark_deposed());
     }
 
     /// The cluster that the balancer serves, if it is known.
-    pub(crate) fn choice(&self) -> Option<Choice> {
+    pub(crate) fn served_cluster(&self) -> Option<ServedCluster> {
         self.cluster.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// The id of that cluster.
-    pub(crate) fn cluster(&self) -> Option<HeaderValue> {
-        self.choice().map(|choice| choice.id)
+    pub(crate) fn cluster_id(&self) -> Option<HeaderValue> {
+        self.served_cluster().map(|choice| choice.id)
     }
 
     /// Records what a node says about its cluster, and elects the cluster to serve.
-    pub(crate) fn hear_claim(&self, node: &Node, claim: Claim) {
+    pub(crate) fn observe_claim(&self, node: &Node, claim: ClusterClaim) {
         *node.claim() = claim;
-        self.elect(|node| node.claim().clone());
+        self.update_served_cluster(|node| node.claim().clone());
     }
 
     /// Elects the cluster again, counting the silent nodes that `id` names as its members for it.
-    pub(crate) fn hear_members(&self, id: &HeaderValue, is_member: impl Fn(&NodeAddress) -> bool) {
-        self.elect(|node| match node.claim().clone() {
-            Claim::Nothing if is_member(node.address()) => Claim::Id(id.clone()),
+    pub(crate) fn observe_members(
+        &self,
+        id: &HeaderValue,
+        is_member: impl Fn(&NodeAddress) -> bool,
+    ) {
+        self.update_served_cluster(|node| match node.claim().clone() {
+            ClusterClaim::Nothing if is_member(node.address()) => ClusterClaim::Id(id.clone()),
             claim => claim,
         });
     }
 
-    fn elect(&self, claim_of: impl Fn(&Node) -> Claim) {
+    fn update_served_cluster(&self, claim_of: impl Fn(&Node) -> ClusterClaim) {
         let mut served = self.cluster.write().unwrap_or_else(PoisonError::into_inner);
         let claims: Vec<_> = self.all().iter().map(|node| claim_of(node)).collect();
         let is_first = served.as_ref().is_none_or(|choice| !choice.is_confirmed);
-        let Some(choice) = cluster::elect(&claims, is_first) else { return };
+        let Some(choice) = cluster::choose_cluster(&claims, is_first) else { return };
         let before = served.replace(choice.clone());
         drop(served);
         if let Some(before) = before.filter(|it| it.is_confirmed && it.id != choice.id) {
-            let (before, now) = (cluster::text(&before.id), cluster::text(&choice.id));
+            let (before, now) = (cluster::display_id(&before.id), cluster::display_id(&choice.id));
             warn!(target: LOG_TARGET, before, now, "most nodes belong to another cluster now: serving that one");
         }
     }
@@ -144,21 +148,23 @@ impl Nodes {
     pub(crate) fn leader(&self) -> Option<Arc<Node>> {
         let leader = self.leader.load(Ordering::Relaxed);
         let leads = |node: &&Arc<Node>| {
-            node.id() == Some(leader) && node.is_healthy() && !node.is_on_trial()
+            node.id() == Some(leader) && node.is_healthy() && !node.is_half_open_and_busy()
         };
         self.all().iter().find(leads).cloned()
     }
 
-    /// Like [`Self::round`], but begins with `first`. The order of the others is decided only if
+    /// Like [`Self::attempt_order`], but begins with `first`. The order of the others is decided only if
     /// they are needed.
-    pub(crate) fn round_from(
+    pub(crate) fn attempt_order_from(
         &self,
         first: Option<Arc<Node>>,
     ) -> impl Iterator<Item = Arc<Node>> + Send {
         let tried = first.clone();
         let is_other =
             move |node: &Arc<Node>| tried.as_ref().is_none_or(|it| !Arc::ptr_eq(it, node));
-        first.into_iter().chain(std::iter::once_with(|| self.round()).flatten().filter(is_other))
+        first
+            .into_iter()
+            .chain(std::iter::once_with(|| self.attempt_order()).flatten().filter(is_other))
     }
 
     /// Every node once, in the order in which one request should try them: first the healthy ones,
@@ -166,14 +172,15 @@ impl Nodes {
     /// because most requests would wait there for an election. Nodes that are down come last, but
     /// are not left out: the balancer may be wrong about them, and a wrong guess must cost time,
     /// not an answer.
-    pub(crate) fn round(&self) -> VecDeque<Arc<Node>> {
-        self.round_at(Instant::now())
+    pub(crate) fn attempt_order(&self) -> VecDeque<Arc<Node>> {
+        self.attempt_order_at(Instant::now())
     }
 
-    fn round_at(&self, now: Instant) -> VecDeque<Arc<Node>> {
+    fn attempt_order_at(&self, now: Instant) -> VecDeque<Arc<Node>> {
         let turn = self.turn.fetch_add(1, Ordering::Relaxed);
         let all = self.all();
-        let seen: Vec<_> = all.iter().map(|node| node.look(now, self.slow_start)).collect();
+        let seen: Vec<_> =
+            all.iter().map(|node| node.availability_and_share(now, self.slow_start)).collect();
         let are_in = seen.iter().filter(|(place, _)| *place == Availability::In).count();
         // If fewer than half of the nodes are in, resting nodes get requests too. Otherwise the few
         // others would have to carry the whole load, and might fail next.
@@ -183,7 +190,7 @@ impl Nodes {
         for (node, (place, share)) in all.iter().zip(seen) {
             let group = match place {
                 Availability::Down => &mut down,
-                _ if node.is_on_trial() => &mut resting,
+                _ if node.is_half_open_and_busy() => &mut resting,
                 Availability::Resting if !are_too_few => &mut resting,
                 Availability::In if node.has_no_leader() => &mut leaderless,
                 Availability::In | Availability::Resting => {
@@ -193,7 +200,7 @@ impl Nodes {
             };
             group.push_back(Arc::clone(node));
         }
-        round.rotate_left(rotation::whose(turn, &shares));
+        round.rotate_left(rotation::pick_weighted(turn, &shares));
         for mut others in [resting, leaderless, down] {
             let first = turn % others.len().max(1);
             others.rotate_left(first);
@@ -207,22 +214,22 @@ impl Nodes {
 mod tests {
     use leaderboard_app_http::headers::RAFT_NODE;
 
-    use super::super::ejection::CONSECUTIVE_ERRORS_MAX;
     use super::*;
+    use crate::circuit_breaker::CONSECUTIVE_ERRORS_MAX;
 
-    fn nodes(count: u16) -> Nodes {
+    fn test_nodes(count: u16) -> Nodes {
         let address = |port: u16| format!("127.0.0.1:{}", 9000 + port).parse().unwrap();
         let connector = Connector::new(Duration::ZERO, None);
         Nodes::new(&(0..count).map(address).collect::<Vec<_>>(), &connector, Duration::ZERO)
     }
 
     fn first_choices(nodes: &Nodes, rounds: usize) -> Vec<String> {
-        (0..rounds).map(|_| nodes.round()[0].address().to_string()).collect()
+        (0..rounds).map(|_| nodes.attempt_order()[0].address().to_string()).collect()
     }
 
     #[test]
-    fn turns_are_even_also_when_one_is_down() {
-        let nodes = nodes(3);
+    fn round_robin_stays_even_with_one_node_down() {
+        let nodes = test_nodes(3);
         let choices = first_choices(&nodes, 300);
         for node in nodes.all().iter() {
             assert_eq!(choices.iter().filter(|c| *c == node.address().as_str()).count(), 100);
@@ -234,18 +241,18 @@ mod tests {
     }
 
     #[test]
-    fn writes_begin_at_the_leader_as_long_as_it_answers() {
-        let nodes = nodes(3);
+    fn writes_go_to_leader_first_while_healthy() {
+        let nodes = test_nodes(3);
         let says = |node: usize, id: &'static str, leader: Option<&'static str>| {
             let mut headers = HeaderMap::new();
             headers.insert(RAFT_NODE, id.parse().unwrap());
             leader.map(|leader| headers.insert(RAFT_LEADER, leader.parse().unwrap()));
-            nodes.hear(&nodes.all()[node], &headers);
+            nodes.observe_headers(&nodes.all()[node], &headers);
         };
         let writes_begin_at = || {
             let begins: Vec<_> = (0..6)
                 .map(|_| {
-                    let round: Vec<_> = nodes.round_from(nodes.leader()).collect();
+                    let round: Vec<_> = nodes.attempt_order_from(nodes.leader()).collect();
                     assert_eq!(round.len(), 3);
                     round[0].address().to_string()
                 })
@@ -266,31 +273,31 @@ mod tests {
     }
 
     #[test]
-    fn a_node_without_a_leader_comes_before_those_that_are_down() {
-        let nodes = nodes(4);
+    fn leaderless_node_is_ordered_before_down_nodes() {
+        let nodes = test_nodes(4);
         let mut headers = HeaderMap::new();
         headers.insert(RAFT_NODE, 2.into());
-        nodes.all()[1].hear_probed(&headers);
+        nodes.all()[1].observe_probe(&headers);
         nodes.all()[2].mark_down("refused");
         let choices = first_choices(&nodes, 100);
         for node in [0, 3] {
             let address = nodes.all()[node].address().to_string();
             assert_eq!(choices.iter().filter(|choice| **choice == address).count(), 50);
         }
-        let round = nodes.round();
+        let round = nodes.attempt_order();
         assert_eq!(round[2].address(), nodes.all()[1].address());
         assert_eq!(round[3].address(), nodes.all()[2].address());
         headers.insert(RAFT_LEADER, 1.into());
-        nodes.all()[1].hear_probed(&headers);
+        nodes.all()[1].observe_probe(&headers);
         assert!(first_choices(&nodes, 3).contains(&nodes.all()[1].address().to_string()));
     }
 
     #[test]
-    fn a_node_that_is_down_comes_last_and_not_never() {
-        let nodes = nodes(3);
+    fn down_node_is_tried_last() {
+        let nodes = test_nodes(3);
         nodes.all()[0].mark_down("refused");
         for _ in 0..6 {
-            let round = nodes.round();
+            let round = nodes.attempt_order();
             assert_eq!(round.len(), 3);
             assert_eq!(round[2].address(), nodes.all()[0].address());
         }
@@ -301,23 +308,26 @@ mod tests {
     }
 
     /// Lets a node answer probes and fail requests until it has to rest.
-    fn until_it_rests(node: &Arc<Node>) {
+    fn fail_until_ejected(node: &Arc<Node>) {
         while node.snapshot(Duration::ZERO).ejection.availability != Availability::Resting {
-            node.start_try().failed("no answer");
+            node.start_attempt().record_failure("no answer");
             node.mark_healthy();
         }
     }
 
     #[test]
-    fn who_rests_is_asked_when_others_have_failed_or_are_too_few() {
-        let nodes = nodes(3);
-        until_it_rests(&nodes.all()[0]);
+    fn ejected_node_is_used_only_as_fallback() {
+        let nodes = test_nodes(3);
+        fail_until_ejected(&nodes.all()[0]);
         let begins_there =
-            || (0..300).filter(|_| Arc::ptr_eq(&nodes.round()[0], &nodes.all()[0])).count();
+            || (0..300).filter(|_| Arc::ptr_eq(&nodes.attempt_order()[0], &nodes.all()[0])).count();
         assert_eq!(begins_there(), 0);
-        assert!(Arc::ptr_eq(&nodes.round()[2], &nodes.all()[0]));
+        assert!(Arc::ptr_eq(&nodes.attempt_order()[2], &nodes.all()[0]));
         nodes.all()[1].mark_down("refused");
-        assert!(Arc::ptr_eq(&nodes.round()[2], &nodes.all()[1]), "who is down comes after it");
+        assert!(
+            Arc::ptr_eq(&nodes.attempt_order()[2], &nodes.all()[1]),
+            "who is down comes after it"
+        );
         let share = begins_there();
         assert!((20..40).contains(&share), "one in eleven is 27: {share}");
         nodes.all()[2].mark_down("refused");
@@ -325,30 +335,32 @@ mod tests {
     }
 
     #[test]
-    fn who_comes_back_gets_one_request_at_a_time_until_it_has_answered() {
-        let nodes = nodes(2);
+    fn half_open_node_gets_one_request_at_a_time() {
+        let nodes = test_nodes(2);
         nodes.all()[0].mark_down("refused");
         nodes.all()[0].mark_healthy();
-        let may_begin_there = || (0..2).any(|_| Arc::ptr_eq(&nodes.round()[0], &nodes.all()[0]));
+        let may_begin_there =
+            || (0..2).any(|_| Arc::ptr_eq(&nodes.attempt_order()[0], &nodes.all()[0]));
         assert!(may_begin_there());
         let node = Arc::clone(&nodes.all()[0]);
-        let (first, waiting) = (node.start_try(), node.wait());
+        let (first, waiting) = (node.start_attempt(), node.track_pending());
         assert!(!may_begin_there());
-        first.answered();
+        first.record_success();
         assert!(may_begin_there());
         drop(waiting);
     }
 
     #[test]
-    fn troubles_in_a_row_take_a_node_out() {
-        let nodes = nodes(1);
+    fn consecutive_server_errors_open_breaker() {
+        let nodes = test_nodes(1);
         let node = &nodes.all()[0];
         for _ in 0..3 {
-            (1..CONSECUTIVE_ERRORS_MAX).for_each(|_| node.start_try().troubled("500"));
+            (1..CONSECUTIVE_ERRORS_MAX)
+                .for_each(|_| node.start_attempt().record_server_error("500"));
             assert!(node.is_healthy());
-            node.start_try().answered();
+            node.start_attempt().record_success();
         }
-        (0..CONSECUTIVE_ERRORS_MAX).for_each(|_| node.start_try().troubled("500"));
+        (0..CONSECUTIVE_ERRORS_MAX).for_each(|_| node.start_attempt().record_server_error("500"));
         assert!(!node.is_healthy());
         assert_eq!(node.snapshot(Duration::ZERO).failures, 17);
     }

@@ -29,19 +29,19 @@ impl Origin {
         };
         Self {
             peer,
-            is_trusted: proxies.are_trusted_at(address),
+            is_trusted: proxies.is_trusted(address),
             scheme: HeaderValue::from_static(scheme),
-            address: shared(address.to_string()),
-            element: shared(element),
+            address: shared_header_value(address.to_string()),
+            element: shared_header_value(element),
         }
     }
 
     /// Sets the headers for the client's address, protocol and host. Drops what an untrusted client
     /// claims about them, and extends what a trusted proxy reports.
-    pub(crate) fn tell(&self, headers: &mut HeaderMap, host: Option<HeaderValue>) {
+    pub(crate) fn set_forwarded_headers(&self, headers: &mut HeaderMap, host: Option<HeaderValue>) {
         if self.is_trusted {
-            append(headers, FORWARDED_FOR, &self.address);
-            append(headers, FORWARDED, &self.element);
+            append_list_header(headers, FORWARDED_FOR, &self.address);
+            append_list_header(headers, FORWARDED, &self.element);
             headers.entry(FORWARDED_PROTO).or_insert_with(|| self.scheme.clone());
         } else {
             headers.insert(FORWARDED_FOR, self.address.clone());
@@ -57,12 +57,12 @@ impl Origin {
 }
 
 /// Creates a header value whose clones share its memory.
-fn shared(text: String) -> HeaderValue {
+fn shared_header_value(text: String) -> HeaderValue {
     HeaderValue::from_maybe_shared(Bytes::from(text)).expect("an address is ASCII")
 }
 
 /// Appends a value to a list header, in one line.
-fn append(headers: &mut HeaderMap, name: HeaderName, value: &HeaderValue) {
+fn append_list_header(headers: &mut HeaderMap, name: HeaderName, value: &HeaderValue) {
     let mut list: Vec<u8> = Vec::new();
     for value in headers.get_all(&name) {
         list.extend_from_slice(value.as_bytes());
@@ -78,11 +78,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_address_is_worded_as_each_header_wants_it() {
+    fn forwarded_headers_format_ipv4_and_ipv6_addresses() {
         let tell = |peer: &str| {
             let mut headers = HeaderMap::new();
             Origin::new(SocketAddr::new(peer.parse().unwrap(), 1), "http", &Proxies::default())
-                .tell(&mut headers, None);
+                .set_forwarded_headers(&mut headers, None);
             let text = |name: HeaderName| headers[name].to_str().unwrap().to_owned();
             [text(FORWARDED_FOR), text(FORWARDED)]
         };

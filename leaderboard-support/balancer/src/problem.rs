@@ -6,10 +6,10 @@ use http::{HeaderValue, Response};
 use leaderboard_app_http::headers::RAFT_CLUSTER;
 use leaderboard_app_http::problem;
 pub(crate) use leaderboard_app_http::problem::{Code, Outcome, Retry};
-use leaderboard_app_http::protection::Denied;
+use leaderboard_app_http::protection::Denial;
 
 /// The refusal of a request that the guard denied.
-pub(crate) fn denied(why: Denied) -> Response<Bytes> {
+pub(crate) fn denied_response(why: Denial) -> Response<Bytes> {
     let mut response = Problem::new(why.code(), why.detail()).response();
     let (name, value) = why.header();
     response.headers_mut().insert(name, value);
@@ -52,7 +52,7 @@ impl Problem {
     }
 
     /// Refuses a method, and lists the methods that the path supports.
-    pub(crate) fn method(allow: &'static str, detail: impl Into<String>) -> Self {
+    pub(crate) fn method_not_allowed(allow: &'static str, detail: impl Into<String>) -> Self {
         Self { allow: Some(allow), ..Self::new(Code::MethodNotAllowed, detail) }
     }
 
@@ -62,26 +62,26 @@ impl Problem {
     }
 
     /// The same, for a request that an idempotency key does not make safe to repeat.
-    pub(crate) fn without_key(self) -> Self {
+    pub(crate) fn non_idempotent(self) -> Self {
         Self { no_key_helps: true, ..self }
     }
 
     /// The same, but the connection is closed after it.
-    pub(crate) fn closing(self) -> Self {
+    pub(crate) fn with_connection_close(self) -> Self {
         Self { close: true, ..self }
     }
 
-    fn retry(&self) -> Retry {
+    fn retry_advice(&self) -> Retry {
         match self.outcome {
             Outcome::Unknown if self.no_key_helps => Retry::Never,
             Outcome::Unknown => Retry::SameKeyOnly,
-            Outcome::NotApplied if passes(self.code) => Retry::Safe,
+            Outcome::NotApplied if is_transient(self.code) => Retry::Safe,
             Outcome::NotApplied => Retry::Never,
         }
     }
 
     pub(crate) fn response(&self) -> Response<Bytes> {
-        let advice = (self.outcome, self.retry());
+        let advice = (self.outcome, self.retry_advice());
         let mut response = problem::response(self.code, &self.detail, advice, None);
         let headers = response.headers_mut();
         if let Some(allow) = self.allow {
@@ -95,7 +95,7 @@ impl Problem {
 }
 
 /// Whether the very same request may be accepted later.
-const fn passes(code: Code) -> bool {
+const fn is_transient(code: Code) -> bool {
     matches!(
         code,
         Code::SlowRequest

@@ -8,8 +8,8 @@ use bytes::Bytes;
 use http_body_util::{Either, Full};
 use hyper::body::{Body, Frame, Incoming, SizeHint};
 
-use super::client::describe;
-use super::node::Try;
+use super::client::error_chain;
+use super::node::Attempt;
 
 /// The body of a reply: complete, or streamed from a node.
 pub(crate) struct ReplyBody {
@@ -17,19 +17,19 @@ pub(crate) struct ReplyBody {
     /// Ends a stream that would go on for ever.
     until: Option<Pin<Box<dyn Future<Output = ()> + Send>>>,
     /// Keeps the try counted while its answer streams.
-    attempt: Option<Try>,
+    attempt: Option<Attempt>,
 }
 
 impl ReplyBody {
     /// The same, as the answer to this try.
-    pub(crate) fn of(self, attempt: Try) -> Self {
+    pub(crate) fn with_attempt(self, attempt: Attempt) -> Self {
         Self { attempt: Some(attempt), ..self }
     }
 
     /// The same, but a streamed body ends when `end` resolves, or its node stops answering or leaves.
     /// Otherwise the client would not notice for a long time that no more data comes.
-    pub(crate) fn until(self, end: impl Future<Output = ()> + Send + 'static) -> Self {
-        let silence = self.attempt.as_ref().map(Try::ends);
+    pub(crate) fn take_until(self, end: impl Future<Output = ()> + Send + 'static) -> Self {
+        let silence = self.attempt.as_ref().map(Attempt::wait_node_gone);
         let end = async move {
             match silence {
                 None => end.await,
@@ -79,7 +79,7 @@ impl Body for ReplyBody {
         if let (Poll::Ready(Some(Err(error))), Some(attempt)) = (&polled, &body.attempt) {
             // Too late for another node: the client has part of the answer, now cut off. Perhaps the
             // client has read too slowly, so this alone does not count against the node.
-            attempt.troubled(&describe(&**error));
+            attempt.record_server_error(&error_chain(&**error));
         }
         polled
     }

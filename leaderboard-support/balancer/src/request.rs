@@ -23,7 +23,7 @@ use leaderboard_app_http::routes;
 use leaderboard_app_http::routes::Kind;
 use tokio::time::{Instant, timeout_at};
 
-use super::cluster::{Choice, NO_CLUSTER};
+use super::cluster::{NO_CLUSTER, ServedCluster};
 use super::config::BalancerConfig;
 use super::origin::Origin;
 use super::problem::{Code, Problem};
@@ -50,13 +50,13 @@ pub(crate) struct ClientRequest {
     pub(crate) announces_timeout: bool,
     /// The client has named a cluster. It may be a balancer that takes this one for its node.
     pub(crate) names_cluster: bool,
-    _lease: Lease,
+    _lease: BodyLease,
 }
 
 impl ClientRequest {
     /// Whether the request may change something, so that sending it twice needs an idempotency key.
     pub(crate) fn is_write(&self) -> bool {
-        matches!(self.kind, Kind::Write | Kind::Upload | Kind::Order)
+        matches!(self.kind, Kind::Write | Kind::Upload | Kind::AdminRequest)
     }
 
     /// Whether the request is a write, or asks whether writes can be served.
@@ -65,7 +65,7 @@ impl ClientRequest {
     }
 
     /// Whether the leader answers the request with less work than other nodes.
-    pub(crate) fn is_for_leader(&self) -> bool {
+    pub(crate) fn prefers_leader(&self) -> bool {
         let parameters = || self.target.query().into_iter().flat_map(|query| query.split('&'));
         self.is_write()
             || self.headers.get(CONSISTENCY).is_some_and(|level| level == "leader")
@@ -73,13 +73,13 @@ impl ClientRequest {
     }
 
     /// Has only the nodes of this cluster accept the request, unless the client has named one.
-    pub(crate) fn aim_at(&mut self, choice: Option<Choice>) {
+    pub(crate) fn pin_to_cluster(&mut self, choice: Option<ServedCluster>) {
         let cluster = match choice {
             _ if self.names_cluster => return,
             None => UNKNOWN_CLUSTER,
-            Some(Choice { id, is_confirmed: true }) => id,
+            Some(ServedCluster { id, is_confirmed: true }) => id,
             Some(_) if self.needs_confirmed_cluster() => NO_CLUSTER,
-            Some(Choice { id, .. }) => {
+            Some(ServedCluster { id, .. }) => {
                 HeaderValue::from_bytes(&[id.as_bytes(), UNCONFIRMED_SUFFIX].concat())
                     .unwrap_or(NO_CLUSTER)
             }
@@ -88,7 +88,7 @@ impl ClientRequest {
     }
 
     /// Whether it was last aimed at a cluster that may be a stranger.
-    pub(crate) fn is_unconfirmed(&self) -> bool {
+    pub(crate) fn is_cluster_unconfirmed(&self) -> bool {
         self.headers.get(RAFT_CLUSTER).is_some_and(|it| it.as_bytes().ends_with(UNCONFIRMED_SUFFIX))
     }
 
@@ -105,16 +105,16 @@ impl ClientRequest {
     }
 
     /// Whether the request imports a file, which takes longer than other writes.
-    pub(crate) fn brings_file(&self) -> bool {
+    pub(crate) fn is_upload(&self) -> bool {
         self.kind == Kind::Upload
     }
 
     /// Whether sending it twice is harmless.
-    pub(crate) fn may_be_sent_twice(&self) -> bool {
+    pub(crate) fn is_idempotent(&self) -> bool {
         match self.kind {
             Kind::Read | Kind::Stream => true,
             Kind::Write | Kind::Upload => self.headers.contains_key(IDEMPOTENCY_KEY),
-            Kind::Order => false,
+            Kind::AdminRequest => false,
         }
     }
 }
@@ -127,22 +127,22 @@ pub(crate) async fn admit<B>(
     request: Request<B>,
     origin: &Origin,
     config: &BalancerConfig,
-    bodies: &Arc<Bodies>,
-    keys: &Keys,
+    bodies: &Arc<BodyBudget>,
+    keys: &KeyGenerator,
 ) -> Result<ClientRequest, Problem>
 where
     B: Body<Data = Bytes, Error: Display> + Unpin,
 {
     let (parts, body) = request.into_parts();
     let (target, host) = check_head(&parts)?;
-    let asked = asked_timeout(&parts.headers);
+    let asked = parse_timeout_header(&parts.headers);
     let limit = match asked {
         TimeoutHeader::Valid(limit) => limit.min(config.request_timeout),
         TimeoutHeader::Missing | TimeoutHeader::Invalid => config.request_timeout,
     };
     let deadline = Instant::now() + limit;
 
-    let mut lease = Lease::new(Arc::clone(bodies));
+    let mut lease = BodyLease::new(Arc::clone(bodies));
     let reading = read_body(body, config.body_bytes_max, &mut lease);
     let body = match timeout_at(deadline, reading).await {
         Ok(body) => body?,
@@ -157,7 +157,7 @@ where
     for name in [CONTENT_LENGTH, EXPECT, HOST] {
         headers.remove(name);
     }
-    origin.tell(&mut headers, host);
+    origin.set_forwarded_headers(&mut headers, host);
     let kind = routes::find(target.path()).kind(&parts.method);
     let needs_key = matches!(kind, Kind::Write | Kind::Upload);
     let given_key = match needs_key && !headers.contains_key(IDEMPOTENCY_KEY) {
@@ -167,11 +167,11 @@ where
     if let Some(key) = &given_key {
         headers.insert(IDEMPOTENCY_KEY, key.clone());
     }
-    let session = Session::of(&headers, origin.peer);
+    let session = Session::from_request(&headers, origin.peer);
     if let Some(session) = &session
         && matches!(kind, Kind::Read | Kind::Stream)
     {
-        session.tell(&mut headers);
+        session.set_min_index(&mut headers);
     }
     Ok(ClientRequest {
         method: parts.method,
@@ -193,9 +193,9 @@ where
 fn check_head(parts: &request::Parts) -> Result<(PathAndQuery, Option<HeaderValue>), Problem> {
     if parts.method == Method::CONNECT || parts.method == Method::TRACE {
         let detail = format!("{} is not forwarded", parts.method);
-        return Err(Problem::method(ALLOWED_METHODS, detail).closing());
+        return Err(Problem::method_not_allowed(ALLOWED_METHODS, detail).with_connection_close());
     }
-    let malformed = |detail| Problem::new(Code::MalformedRequest, detail).closing();
+    let malformed = |detail| Problem::new(Code::MalformedRequest, detail).with_connection_close();
     let mut hosts = parts.headers.get_all(HOST).iter();
     let host = hosts.next();
     if hosts.next().is_some() || (host.is_none() && parts.version == Version::HTTP_11) {
@@ -221,7 +221,7 @@ enum TimeoutHeader {
     Invalid,
 }
 
-fn asked_timeout(headers: &HeaderMap) -> TimeoutHeader {
+fn parse_timeout_header(headers: &HeaderMap) -> TimeoutHeader {
     let mut values = headers.get_all(REQUEST_TIMEOUT).iter();
     match (values.next(), values.next()) {
         (None, _) => TimeoutHeader::Missing,
@@ -233,7 +233,7 @@ fn asked_timeout(headers: &HeaderMap) -> TimeoutHeader {
     }
 }
 
-async fn read_body<B>(mut body: B, max: usize, lease: &mut Lease) -> Result<Bytes, Problem>
+async fn read_body<B>(mut body: B, max: usize, lease: &mut BodyLease) -> Result<Bytes, Problem>
 where
     B: Body<Data = Bytes, Error: Display> + Unpin,
 {
@@ -255,7 +255,7 @@ where
         if all.len() + data.len() > max {
             return Err(too_large());
         }
-        if !lease.grow(data.len()) {
+        if !lease.try_grow(data.len()) {
             let detail = "too many request bodies are being held; try again in a second";
             return Err(Problem::new(Code::Overloaded, detail));
         }
@@ -305,12 +305,12 @@ pub(crate) fn remove_hop_by_hop(headers: &mut HeaderMap) {
 /// So a key is the hash of a counter, by SipHash with a secret that is new at every start. Random
 /// bits from the system for each key would cost more than the rest of the work.
 #[derive(Debug, Default)]
-pub(crate) struct Keys {
+pub(crate) struct KeyGenerator {
     secrets: [KeyedHash; 2],
     given: AtomicU64,
 }
 
-impl Keys {
+impl KeyGenerator {
     fn next(&self) -> HeaderValue {
         let number = self.given.fetch_add(1, Ordering::Relaxed);
         let [high, low] = self.secrets.each_ref().map(|secret| secret.hash_one(number));
@@ -325,12 +325,12 @@ impl Keys {
 
 /// The bytes of all request bodies that are held, and their limit.
 #[derive(Debug)]
-pub(crate) struct Bodies {
+pub(crate) struct BodyBudget {
     held: AtomicUsize,
     bytes_max: usize,
 }
 
-impl Bodies {
+impl BodyBudget {
     pub(crate) fn new(bytes_max: usize) -> Arc<Self> {
         Arc::new(Self { held: AtomicUsize::new(0), bytes_max })
     }
@@ -339,23 +339,23 @@ impl Bodies {
 /// One body's share of the limit. It grows with the received bytes, not with the announced length,
 /// so that clients which only announce a body take nothing from others.
 #[derive(Debug)]
-struct Lease {
-    bodies: Arc<Bodies>,
+struct BodyLease {
+    bodies: Arc<BodyBudget>,
     bytes: usize,
 }
 
-impl Lease {
-    fn new(bodies: Arc<Bodies>) -> Self {
+impl BodyLease {
+    fn new(bodies: Arc<BodyBudget>) -> Self {
         Self { bodies, bytes: 0 }
     }
 
-    fn grow(&mut self, bytes: usize) -> bool {
+    fn try_grow(&mut self, bytes: usize) -> bool {
         self.bytes += bytes;
         self.bodies.held.fetch_add(bytes, Ordering::Relaxed) + bytes <= self.bodies.bytes_max
     }
 }
 
-impl Drop for Lease {
+impl Drop for BodyLease {
     fn drop(&mut self) {
         self.bodies.held.fetch_sub(self.bytes, Ordering::Relaxed);
     }
@@ -366,7 +366,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn hop_by_hop_headers_go_also_those_that_connection_names() {
+    fn hop_by_hop_removal_includes_connection_options() {
         let mut headers = HeaderMap::new();
         for (name, value) in [
             ("connection", "close, X-Private"),
@@ -385,13 +385,13 @@ mod tests {
     }
 
     #[test]
-    fn a_timeout_is_taken_only_when_it_is_clear() {
+    fn timeout_header_needs_single_valid_value() {
         let asked = |values: &[&str]| {
             let mut headers = HeaderMap::new();
             for value in values {
                 headers.append(REQUEST_TIMEOUT, value.parse().unwrap());
             }
-            asked_timeout(&headers)
+            parse_timeout_header(&headers)
         };
         assert_eq!(asked(&[]), TimeoutHeader::Missing);
         assert_eq!(asked(&["800ms"]), TimeoutHeader::Valid(Duration::from_millis(800)));
@@ -401,8 +401,8 @@ mod tests {
     }
 
     #[test]
-    fn keys_differ_and_are_long_enough() {
-        let keys = Keys::default();
+    fn generated_keys_are_unique_and_well_formed() {
+        let keys = KeyGenerator::default();
         let keys: std::collections::HashSet<_> =
             (0..1000).map(|_| keys.next().to_str().unwrap().to_owned()).collect();
         assert_eq!(keys.len(), 1000);
@@ -410,14 +410,14 @@ mod tests {
     }
 
     #[test]
-    fn bodies_share_a_bound_and_give_back() {
-        let bodies = Bodies::new(100);
-        let mut first = Lease::new(Arc::clone(&bodies));
-        let mut second = Lease::new(Arc::clone(&bodies));
-        assert!(first.grow(60));
-        assert!(!second.grow(60));
+    fn body_leases_share_budget_and_release_on_drop() {
+        let bodies = BodyBudget::new(100);
+        let mut first = BodyLease::new(Arc::clone(&bodies));
+        let mut second = BodyLease::new(Arc::clone(&bodies));
+        assert!(first.try_grow(60));
+        assert!(!second.try_grow(60));
         drop(second);
-        assert!(first.grow(40));
+        assert!(first.try_grow(40));
         drop(first);
         assert_eq!(bodies.held.load(Ordering::Relaxed), 0);
     }

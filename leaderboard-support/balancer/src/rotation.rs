@@ -4,7 +4,7 @@
 pub(crate) const WHOLE: u32 = 1000;
 
 /// The index of the node that gets turn number `turn`, for these shares.
-pub(crate) fn whose(turn: usize, shares: &[u32]) -> usize {
+pub(crate) fn pick_weighted(turn: usize, shares: &[u32]) -> usize {
     let Some((first, others)) = shares.split_first() else { return 0 };
     if others.iter().all(|share| share == first) {
         return turn % shares.len();
@@ -28,22 +28,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn with_equal_shares_all_take_turns() {
+    fn equal_weights_give_plain_round_robin() {
         for share in [WHOLE, WHOLE / 10] {
-            let turns: Vec<_> = (0..6).map(|turn| whose(turn, &[share; 3])).collect();
+            let turns: Vec<_> = (0..6).map(|turn| pick_weighted(turn, &[share; 3])).collect();
             assert_eq!(turns, [0, 1, 2, 0, 1, 2]);
         }
-        assert_eq!(whose(7, &[]), 0);
-        assert_eq!(whose(7, &[1]), 0);
+        assert_eq!(pick_weighted(7, &[]), 0);
+        assert_eq!(pick_weighted(7, &[1]), 0);
     }
 
     #[test]
-    fn a_share_is_kept_at_any_time() {
+    fn weighted_shares_hold_from_any_starting_turn() {
         let shares = [WHOLE, WHOLE / 10, WHOLE];
         for begin in [0, 12_345, usize::MAX - 500] {
             let mut turns = [0_usize; 3];
             for turn in 0..2100 {
-                turns[whose(usize::wrapping_add(begin, turn), &shares)] += 1;
+                turns[pick_weighted(usize::wrapping_add(begin, turn), &shares)] += 1;
             }
             for (node, fair) in [1000, 100, 1000].into_iter().enumerate() {
                 assert!(turns[node].abs_diff(fair) <= 5, "{turns:?} from {begin}");

@@ -8,11 +8,11 @@ use std::sync::atomic::Ordering;
 use http::header::{AUTHORIZATION, CONTENT_TYPE};
 use http::{HeaderValue, Request, Response};
 use hyper::body::Incoming;
-use leaderboard_app_http::connection::exchange::Watched;
+use leaderboard_app_http::connection::exchange::TrackedBody;
 use leaderboard_app_http::connection::framing::FramingError;
 use leaderboard_app_http::connector::Connector;
 use leaderboard_app_http::headers::REQUEST_ID;
-use leaderboard_app_http::protection::{Authorities, Guard, preflight_answer};
+use leaderboard_app_http::protection::{Authorities, Guard, preflight_response};
 use leaderboard_app_http::routes::BalancerPath;
 use leaderboard_app_http::server::{Handler, Limits};
 use leaderboard_app_http::{request_id, routes, server};
@@ -24,16 +24,16 @@ use tracing::{Instrument as _, debug_span};
 
 use super::client::NodeClient;
 use super::config::BalancerConfig;
-use super::counters::Counted;
+use super::counters::GaugeGuard;
 use super::forward::Forwarder;
 use super::launcher;
-use super::members::Members;
+use super::members::MemberDiscovery;
 use super::nodes::Nodes;
 use super::origin::Origin;
 use super::problem::{self, Problem};
 use super::reply::ReplyBody;
-use super::request::{self, Bodies, Keys};
-use super::status::Status;
+use super::request::{self, BodyBudget, KeyGenerator};
+use super::status::StatusHandler;
 
 /// Log filters depend on this name.
 const LOG_TARGET: &str = "leaderboard_app::balancer::server";
@@ -46,10 +46,10 @@ const ADDED_HEADERS: usize = 7;
 struct Shared {
     config: BalancerConfig,
     forwarder: Arc<Forwarder>,
-    status: Status,
+    status: StatusHandler,
     guard: Arc<Guard>,
-    bodies: Arc<Bodies>,
-    keys: Keys,
+    bodies: Arc<BodyBudget>,
+    keys: KeyGenerator,
     /// Turns true when the balancer stops.
     stopping: watch::Receiver<bool>,
 }
@@ -65,21 +65,21 @@ pub(crate) async fn serve(
     // Dropping the set at the end stops its tasks.
     let mut followers = JoinSet::new();
     if let Some(authorities) = &authorities {
-        followers.spawn(authorities.clone().follow());
+        followers.spawn(authorities.clone().watch_file());
     }
     // A request goes on to the next node while the first look-up of a name is slow.
     let resolver = Resolver::new(config.connect_timeout);
     let connector = Connector::with_resolver(resolver, config.connect_timeout, authorities);
     let nodes = Arc::new(Nodes::new(&config.nodes, &connector, config.slow_start));
     let client = NodeClient::new(connector.clone());
-    let members = Members {
+    let members = MemberDiscovery {
         nodes: Arc::clone(&nodes),
         client: client.clone(),
         connector,
         config: config.clone(),
         own: address,
     };
-    followers.spawn(members.follow());
+    followers.spawn(members.run());
     let stop = watch::Sender::new(false);
     let guard = Arc::new(guard);
     let limits = Limits {
@@ -90,10 +90,10 @@ pub(crate) async fn serve(
     };
     let shared = Arc::new(Shared {
         forwarder: Arc::new(Forwarder::new(nodes, client, &config)),
-        status: Status::new(&config),
+        status: StatusHandler::new(&config),
         guard: Arc::clone(&guard),
-        bodies: Bodies::new(config.bodies_bytes_max),
-        keys: Keys::default(),
+        bodies: BodyBudget::new(config.bodies_bytes_max),
+        keys: KeyGenerator::default(),
         stopping: stop.subscribe(),
         config,
     });
@@ -106,10 +106,10 @@ pub(crate) async fn serve(
 
 /// Answers one client.
 #[derive(Clone)]
-struct ClientHandler(Arc<Connected>);
+struct ClientHandler(Arc<ConnectionGuard>);
 
 /// Counts a client as connected until dropped.
-struct Connected {
+struct ConnectionGuard {
     shared: Arc<Shared>,
     origin: Origin,
 }
@@ -118,11 +118,11 @@ impl ClientHandler {
     fn new(shared: &Arc<Shared>, client: SocketAddr) -> Self {
         shared.status.counters().connections.fetch_add(1, Ordering::Relaxed);
         let origin = Origin::new(client, shared.guard.scheme(), shared.guard.proxies());
-        Self(Arc::new(Connected { shared: Arc::clone(shared), origin }))
+        Self(Arc::new(ConnectionGuard { shared: Arc::clone(shared), origin }))
     }
 }
 
-impl Drop for Connected {
+impl Drop for ConnectionGuard {
     fn drop(&mut self) {
         self.shared.status.counters().connections.fetch_sub(1, Ordering::Relaxed);
     }
@@ -134,29 +134,29 @@ impl Handler for ClientHandler {
 
     async fn answer(
         &self,
-        mut request: Request<Watched<Incoming>>,
+        mut request: Request<TrackedBody<Incoming>>,
         refusal: Option<FramingError>,
     ) -> Response<ReplyBody> {
-        let Connected { shared, origin } = &*self.0;
+        let ConnectionGuard { shared, origin } = &*self.0;
         request.headers_mut().reserve(ADDED_HEADERS);
         // The nodes get the id too, so that a request can be followed through all logs.
-        let id = request_id::settle(request.headers_mut());
+        let id = request_id::get_or_assign(request.headers_mut());
         let (method, path) = (request.method(), request.uri().path());
         let span = debug_span!(target: LOG_TARGET, "request", %method, path, id = id.to_str().unwrap_or_default());
-        let visit = shared.guard.visit(&request);
-        let mut response = match visit.only_asks() {
-            true => preflight_answer(),
-            false => answer(shared, request, origin, refusal).instrument(span).await,
+        let visit = shared.guard.cors_context(&request);
+        let mut response = match visit.is_preflight() {
+            true => preflight_response(),
+            false => handle_request(shared, request, origin, refusal).instrument(span).await,
         };
         response.headers_mut().insert(REQUEST_ID, id);
-        visit.mark(response.headers_mut());
+        visit.set_headers(response.headers_mut());
         response
     }
 }
 
-async fn answer(
+async fn handle_request(
     shared: &Shared,
-    request: Request<Watched<Incoming>>,
+    request: Request<TrackedBody<Incoming>>,
     origin: &Origin,
     refusal: Option<FramingError>,
 ) -> Response<ReplyBody> {
@@ -164,7 +164,7 @@ async fn answer(
     let path = request.uri().path();
     if let Some(refusal) = refusal {
         return Problem::new(refusal.code(), refusal.to_string())
-            .closing()
+            .with_connection_close()
             .response()
             .map(ReplyBody::from);
     }
@@ -179,23 +179,29 @@ async fn answer(
     };
     if !is_probe && let Err(denied) = shared.guard.admit(origin.peer.ip(), request.headers(), scope)
     {
-        return problem::denied(denied).map(ReplyBody::from);
+        return problem::denied_response(denied).map(ReplyBody::from);
     }
     // Rare futures are boxed, because each request would have to move their bytes.
     if let Some(socket) = &shared.config.launcher
         && let Some(BalancerPath::Launcher(order)) = own
     {
         let is_open = !shared.guard.has_keys();
-        return Box::pin(launcher::answer(socket, order, &request, origin.peer.ip(), is_open))
-            .await
-            .map(ReplyBody::from);
+        return Box::pin(launcher::forward_command(
+            socket,
+            order,
+            &request,
+            origin.peer.ip(),
+            is_open,
+        ))
+        .await
+        .map(ReplyBody::from);
     }
     if let Some(own) = own {
-        let answer = shared.status.answer(own, &request, &shared.forwarder);
+        let answer = shared.status.handle(own, &request, &shared.forwarder);
         return Box::pin(answer).await.map(ReplyBody::from);
     }
     counters.requests.fetch_add(1, Ordering::Relaxed);
-    let _counted = Counted::new(&counters.in_flight);
+    let _counted = GaugeGuard::new(&counters.in_flight);
     let key = request.headers().get(AUTHORIZATION).cloned();
     match request::admit(request, origin, &shared.config, &shared.bodies, &shared.keys).await {
         Ok(mut request) => {
@@ -207,14 +213,14 @@ async fn answer(
             // Event streams end at shutdown, and when their key is revoked. Clients then reconnect,
             // maybe to another balancer.
             let mut stopping = shared.stopping.clone();
-            let taken_back = shared.guard.taken_back(key, scope);
+            let taken_back = shared.guard.wait_revoked(key, scope);
             let end = async move {
                 tokio::select! {
                     _ = stopping.wait_for(|stopping| *stopping) => {}
                     () = taken_back => {}
                 }
             };
-            answer.map(|body| body.until(end))
+            answer.map(|body| body.take_until(end))
         }
         Err(problem) => problem.response().map(ReplyBody::from),
     }

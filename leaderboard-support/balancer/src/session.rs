@@ -40,11 +40,11 @@ pub(crate) struct Session {
 
 impl Session {
     /// The session of the browser that sent this request; `None` if the client is not a browser.
-    pub(crate) fn of(headers: &HeaderMap, client: SocketAddr) -> Option<Self> {
+    pub(crate) fn from_request(headers: &HeaderMap, client: SocketAddr) -> Option<Self> {
         let mut session = Self { seen: [0; _], own: usize::from(client.port() % COOKIES) };
         let cookies = headers.get_all(COOKIE).iter();
         for cookie in cookies.flat_map(|cookies| cookies.as_bytes().split(|&byte| byte == b';')) {
-            if let Some((cookie, index)) = read_cookie(cookie.trim_ascii()) {
+            if let Some((cookie, index)) = parse_cookie(cookie.trim_ascii()) {
                 session.seen[cookie] = index;
             }
         }
@@ -53,25 +53,25 @@ impl Session {
             agent.is_some_and(|agent| agent.as_bytes().starts_with(b"Mozilla/"))
                 || headers.contains_key(SEC_FETCH_SITE)
         };
-        (session.newest() > 0 || is_browser()).then_some(session)
+        (session.newest_index() > 0 || is_browser()).then_some(session)
     }
 
-    fn newest(&self) -> u64 {
+    fn newest_index(&self) -> u64 {
         self.seen.into_iter().max().unwrap_or(0)
     }
 
     /// Adds the index to a request for a node, unless the client has set one itself.
-    pub(crate) fn tell(&self, headers: &mut HeaderMap) {
-        let newest = self.newest();
+    pub(crate) fn set_min_index(&self, headers: &mut HeaderMap) {
+        let newest = self.newest_index();
         if newest > 0 && !headers.contains_key(RAFT_MIN_INDEX) {
-            headers.insert(RAFT_MIN_INDEX, value(format!("{newest};seen")));
+            headers.insert(RAFT_MIN_INDEX, header_value(format!("{newest};seen")));
         }
     }
 
     /// Stores the index of this answer in the browser's cookies.
-    pub(crate) fn remember(&self, is_write: bool, answer: &mut HeaderMap) {
-        let index = answer.get(RAFT_INDEX).and_then(|index| read_index(index.as_bytes()));
-        let (Some(index), newest) = (index, self.newest()) else { return };
+    pub(crate) fn set_cookies(&self, is_write: bool, answer: &mut HeaderMap) {
+        let index = answer.get(RAFT_INDEX).and_then(|index| parse_index(index.as_bytes()));
+        let (Some(index), newest) = (index, self.newest_index()) else { return };
         // A linearizable read reflects everything that any client had seen before it. If its index
         // is lower, the browser has seen an earlier history: the cluster was restored from a
         // backup, or is a different one. Writes do not show this, because receipts can be old.
@@ -81,7 +81,7 @@ impl Session {
             if (begins_anew && seen > index) || (index > newest && cookie == self.own) {
                 let name = str::from_utf8(COOKIE_NAME).expect("it is ASCII");
                 let text = format!("{name}{cookie}={index}; Path=/; HttpOnly; SameSite=Lax");
-                answer.append(SET_COOKIE, value(text));
+                answer.append(SET_COOKIE, header_value(text));
             }
         }
         if answer.contains_key(SET_COOKIE) {
@@ -91,19 +91,19 @@ impl Session {
     }
 }
 
-fn value(text: String) -> HeaderValue {
+fn header_value(text: String) -> HeaderValue {
     HeaderValue::from_maybe_shared(Bytes::from(text)).expect("it is printable ASCII")
 }
 
 /// The number and the index of one of our cookies; `None` for any other.
-fn read_cookie(cookie: &[u8]) -> Option<(usize, u64)> {
+fn parse_cookie(cookie: &[u8]) -> Option<(usize, u64)> {
     let (number, index) = cookie.strip_prefix(COOKIE_NAME)?.split_at_checked(2)?;
     let &[digit @ b'0'..=b'9', b'='] = number else { return None };
     let number = usize::from(digit - b'0');
-    (number < usize::from(COOKIES)).then_some((number, read_index(index)?))
+    (number < usize::from(COOKIES)).then_some((number, parse_index(index)?))
 }
 
-fn read_index(digits: &[u8]) -> Option<u64> {
+fn parse_index(digits: &[u8]) -> Option<u64> {
     let plain = digits.len() <= DIGITS_MAX && digits.iter().all(u8::is_ascii_digit);
     plain.then(|| str::from_utf8(digits).ok()?.parse().ok())?
 }
@@ -121,14 +121,17 @@ mod tests {
         headers
     }
 
-    fn session(cookies: &str) -> Option<Session> {
-        Session::of(&headers(&[("cookie", cookies)]), ([10, 0, 0, 1], 7 * 7000 + 3).into())
+    fn session_with_cookies(cookies: &str) -> Option<Session> {
+        Session::from_request(
+            &headers(&[("cookie", cookies)]),
+            ([10, 0, 0, 1], 7 * 7000 + 3).into(),
+        )
     }
 
     /// The cookies that an answer sets.
-    fn set(session: &Session, is_write: bool, index: &str, level: &str) -> Vec<String> {
+    fn cookies_set_by(session: &Session, is_write: bool, index: &str, level: &str) -> Vec<String> {
         let mut answer = headers(&[("raft-index", index), ("consistency", level)]);
-        session.remember(is_write, &mut answer);
+        session.set_cookies(is_write, &mut answer);
         let text =
             |value: &HeaderValue| value.to_str().unwrap().split(';').next().map(str::to_owned);
         let cookies: Vec<_> = answer.get_all(SET_COOKIE).iter().filter_map(text).collect();
@@ -137,9 +140,9 @@ mod tests {
     }
 
     #[test]
-    fn only_browsers_have_a_session() {
+    fn session_exists_only_for_browsers() {
         let client = ([10, 0, 0, 1], 4000).into();
-        let has_session = |pairs: &[_]| Session::of(&headers(pairs), client).is_some();
+        let has_session = |pairs: &[_]| Session::from_request(&headers(pairs), client).is_some();
         assert!(has_session(&[("sec-fetch-site", "same-origin")]));
         assert!(has_session(&[("user-agent", "Mozilla/5.0 (X11; Linux x86_64)")]));
         assert!(has_session(&[("cookie", "a=b; lb-seen-1=7")]));
@@ -148,8 +151,9 @@ mod tests {
     }
 
     #[test]
-    fn the_newest_cookie_counts_and_others_are_not_read() {
-        let newest = |cookies: &str| session(cookies).map(|session| session.newest());
+    fn highest_cookie_index_wins_and_malformed_are_ignored() {
+        let newest =
+            |cookies: &str| session_with_cookies(cookies).map(|session| session.newest_index());
         assert_eq!(newest("lb-seen-1=7; lb-seen-0=12;lb-seen-6=9; x=99"), Some(12));
         for nothing in [
             "lb-seen-1=",
@@ -174,30 +178,34 @@ mod tests {
     }
 
     #[test]
-    fn a_browser_remembers_what_is_newer() {
-        let session = session("lb-seen-1=7; lb-seen-3=5").unwrap();
-        assert_eq!(set(&session, false, "8", "stale"), ["lb-seen-3=8"]);
+    fn cookie_is_set_only_for_newer_index() {
+        let session = session_with_cookies("lb-seen-1=7; lb-seen-3=5").unwrap();
+        assert_eq!(cookies_set_by(&session, false, "8", "stale"), ["lb-seen-3=8"]);
         for (is_write, index, level) in
             [(false, "7", "linearizable"), (false, "6", "stale"), (true, "6", "linearizable")]
         {
-            assert_eq!(set(&session, is_write, index, level), [""; 0], "{index} {level}");
+            assert_eq!(
+                cookies_set_by(&session, is_write, index, level),
+                [""; 0],
+                "{index} {level}"
+            );
         }
     }
 
     #[test]
-    fn a_cluster_that_has_begun_anew_is_noticed() {
-        let session = session("lb-seen-1=700; lb-seen-2=30; lb-seen-3=500").unwrap();
-        let cookies = set(&session, false, "40", "linearizable");
+    fn cookies_are_lowered_after_cluster_reset() {
+        let session = session_with_cookies("lb-seen-1=700; lb-seen-2=30; lb-seen-3=500").unwrap();
+        let cookies = cookies_set_by(&session, false, "40", "linearizable");
         assert_eq!(cookies, ["lb-seen-1=40", "lb-seen-3=40"]);
     }
 
     #[test]
-    fn a_client_that_says_itself_what_it_wants_is_not_corrected() {
-        let session = session("lb-seen-1=7").unwrap();
+    fn explicit_min_index_header_is_not_overridden() {
+        let session = session_with_cookies("lb-seen-1=7").unwrap();
         for (given, told) in [(None, "7;seen"), (Some("3"), "3")] {
             let mut headers = HeaderMap::new();
             given.map(|given| headers.insert(RAFT_MIN_INDEX, HeaderValue::from_static(given)));
-            session.tell(&mut headers);
+            session.set_min_index(&mut headers);
             assert_eq!(headers[RAFT_MIN_INDEX], told);
         }
     }

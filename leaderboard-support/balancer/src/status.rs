@@ -16,14 +16,15 @@ use tokio::sync::Mutex;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
 
-use super::budget::{BudgetNow, WINDOW};
-use super::client::{NodeClient, describe};
+use super::budget::{BudgetSnapshot, WINDOW};
+use super::client::{NodeClient, error_chain};
+use super::cluster;
 use super::config::BalancerConfig;
 use super::counters::Counters;
-use super::ejection::Availability;
 use super::forward::Forwarder;
 use super::problem::{Code, Problem};
-use super::{cluster, meters};
+use crate::circuit_breaker::Availability;
+use crate::prometheus;
 
 /// Maximum bytes of a node's description of itself.
 const DESCRIPTION_BYTES_MAX: usize = 256 << 10;
@@ -33,17 +34,17 @@ const OVERVIEW_AGE_MAX: Duration = Duration::from_millis(200);
 
 /// Answers requests below `/lb/`.
 #[derive(Debug)]
-pub(crate) struct Status {
+pub(crate) struct StatusHandler {
     counters: Counters,
     probe_timeout: Duration,
     has_launcher: bool,
     slow_start: Duration,
-    overview: Mutex<Option<Made>>,
+    overview: Mutex<Option<CachedOverview>>,
 }
 
 /// An overview, and the API key that fetched it: nodes might refuse the request with another key.
 #[derive(Debug)]
-struct Made {
+struct CachedOverview {
     at: Instant,
     with: Option<HeaderValue>,
     overview: Bytes,
@@ -92,8 +93,8 @@ struct RetryCounts {
 #[derive(Serialize)]
 struct RetryBudgetStatus {
     window_ms: u64,
-    reads: BudgetNow,
-    writes: BudgetNow,
+    reads: BudgetSnapshot,
+    writes: BudgetSnapshot,
 }
 
 #[derive(Serialize)]
@@ -134,7 +135,7 @@ struct NodeOverview {
     error: Option<String>,
 }
 
-impl Status {
+impl StatusHandler {
     pub(crate) fn new(config: &BalancerConfig) -> Self {
         Self {
             counters: Counters::new(),
@@ -150,7 +151,7 @@ impl Status {
     }
 
     /// The answer to a request below `/lb/`.
-    pub(crate) async fn answer<B>(
+    pub(crate) async fn handle<B>(
         &self,
         own: BalancerPath<'_>,
         request: &Request<B>,
@@ -163,20 +164,21 @@ impl Status {
                 Problem::new(Code::UnknownPath, detail).response()
             }
             _ if method != Method::GET && method != Method::HEAD => {
-                Problem::method("GET, HEAD", format!("{path} can only be read")).response()
+                Problem::method_not_allowed("GET, HEAD", format!("{path} can only be read"))
+                    .response()
             }
-            BalancerPath::Status => json(self.status(forwarder)),
+            BalancerPath::Status => json_response(self.render_status(forwarder)),
             BalancerPath::Cluster => {
-                json(self.overview(forwarder, request.headers().get(AUTHORIZATION)).await)
+                json_response(self.overview(forwarder, request.headers().get(AUTHORIZATION)).await)
             }
-            BalancerPath::Metrics => document(
+            BalancerPath::Metrics => uncached_response(
                 recorder::MEDIA_TYPE,
-                meters::render(&self.counters, forwarder, self.slow_start),
+                prometheus::render(&self.counters, forwarder, self.slow_start),
             ),
         }
     }
 
-    fn status(&self, forwarder: &Forwarder) -> Bytes {
+    fn render_status(&self, forwarder: &Forwarder) -> Bytes {
         let all = forwarder.nodes().all();
         let nodes = all.iter().map(|node| {
             let now = node.snapshot(self.slow_start);
@@ -185,7 +187,7 @@ impl Status {
                 healthy: now.is_healthy(),
                 place: now.ejection.availability,
                 share: now.share,
-                since_ms: milliseconds(now.since),
+                since_ms: saturating_millis(now.since),
                 ejections: now.ejection.ejections,
                 in_flight: now.in_flight,
                 tries: now.tries,
@@ -195,7 +197,8 @@ impl Status {
                 foreign: forwarder.nodes().is_foreign(node),
             }
         });
-        let document = StatusDocument { nodes: nodes.collect(), balancer: self.own(forwarder) };
+        let document =
+            StatusDocument { nodes: nodes.collect(), balancer: self.balancer_status(forwarder) };
         encode(&document)
     }
 
@@ -213,9 +216,9 @@ impl Status {
         for (index, node) in all.iter().enumerate() {
             let (address, client) = (node.address().clone(), forwarder.client().clone());
             let (limit, key) = (self.probe_timeout, key.cloned());
-            let cluster = forwarder.nodes().cluster();
+            let cluster = forwarder.nodes().cluster_id();
             asked.spawn(async move {
-                (index, describe_itself(&address, &client, key, cluster, limit).await)
+                (index, fetch_cluster_view(&address, &client, key, cluster, limit).await)
             });
         }
         let mut said: Vec<_> = asked.join_all().await;
@@ -226,26 +229,27 @@ impl Status {
                 address: node.address().to_string(),
                 reachable: said.is_ok(),
                 healthy: now.is_healthy(),
-                since_ms: milliseconds(now.since),
+                since_ms: saturating_millis(now.since),
                 foreign: forwarder.nodes().is_foreign(node),
                 error: said.as_ref().err().cloned(),
                 cluster: said.ok(),
             }
         });
-        let overview = Overview { nodes: nodes.collect(), balancer: self.own(forwarder) };
+        let overview =
+            Overview { nodes: nodes.collect(), balancer: self.balancer_status(forwarder) };
         let overview = encode(&overview);
         let (at, with) = (Instant::now(), key.cloned());
-        *last = Some(Made { at, with, overview: overview.clone() });
+        *last = Some(CachedOverview { at, with, overview: overview.clone() });
         overview
     }
 
-    fn own(&self, forwarder: &Forwarder) -> BalancerStatus {
+    fn balancer_status(&self, forwarder: &Forwarder) -> BalancerStatus {
         let retries = forwarder.retries();
         let (budgets, now) = (forwarder.budgets(), Instant::now());
         BalancerStatus {
-            cluster_id: forwarder.nodes().cluster().as_ref().map(cluster::text),
-            cluster_confirmed: forwarder.nodes().choice().is_some_and(|it| it.is_confirmed),
-            uptime_ms: milliseconds(self.counters.started.elapsed()),
+            cluster_id: forwarder.nodes().cluster_id().as_ref().map(cluster::display_id),
+            cluster_confirmed: forwarder.nodes().served_cluster().is_some_and(|it| it.is_confirmed),
+            uptime_ms: saturating_millis(self.counters.started.elapsed()),
             connections: self.counters.connections.load(Ordering::Relaxed),
             in_flight: self.counters.in_flight.load(Ordering::Relaxed),
             requests: self.counters.requests.load(Ordering::Relaxed),
@@ -256,16 +260,16 @@ impl Status {
             },
             launcher: self.has_launcher,
             retry_budget: RetryBudgetStatus {
-                window_ms: milliseconds(WINDOW),
-                reads: budgets.reads.look(now),
-                writes: budgets.writes.look(now),
+                window_ms: saturating_millis(WINDOW),
+                reads: budgets.reads.snapshot(now),
+                writes: budgets.writes.snapshot(now),
             },
         }
     }
 }
 
 /// Requests `GET /v1/cluster` from a node, which must belong to `cluster` if that is given.
-pub(crate) async fn describe_itself(
+pub(crate) async fn fetch_cluster_view(
     node: &NodeAddress,
     client: &NodeClient,
     key: Option<HeaderValue>,
@@ -276,7 +280,7 @@ pub(crate) async fn describe_itself(
         let answer = client
             .get(node, routes::CLUSTER.pattern, key, cluster)
             .await
-            .map_err(|error| describe(&error))?;
+            .map_err(|error| error_chain(&error))?;
         if answer.status() == StatusCode::MISDIRECTED_REQUEST {
             return Err(cluster::FOREIGN.to_owned());
         }
@@ -295,11 +299,11 @@ fn is_false(value: &bool) -> bool {
     !value
 }
 
-pub(crate) fn json(body: Bytes) -> Response<Bytes> {
-    document("application/json", body)
+pub(crate) fn json_response(body: Bytes) -> Response<Bytes> {
+    uncached_response("application/json", body)
 }
 
-fn document(media_type: &'static str, body: Bytes) -> Response<Bytes> {
+fn uncached_response(media_type: &'static str, body: Bytes) -> Response<Bytes> {
     let mut response = Response::new(body);
     let headers = response.headers_mut();
     headers.insert(CONTENT_TYPE, HeaderValue::from_static(media_type));
@@ -311,6 +315,6 @@ fn encode(document: &impl Serialize) -> Bytes {
     serde_json::to_vec(document).expect("only plain fields and string keys").into()
 }
 
-fn milliseconds(duration: Duration) -> u64 {
+fn saturating_millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }

@@ -28,7 +28,7 @@ impl NodeAddress {
     }
 
     /// Whether connections to this address use TLS.
-    pub fn speaks_tls(&self) -> bool {
+    pub fn uses_tls(&self) -> bool {
         self.scheme == Scheme::HTTPS
     }
 
@@ -47,7 +47,7 @@ impl NodeAddress {
     }
 
     /// Whether this is literally that socket address (names are not resolved).
-    pub fn is(&self, address: SocketAddr) -> bool {
+    pub fn is_socket_addr(&self, address: SocketAddr) -> bool {
         self.authority.as_str().parse() == Ok(address)
     }
 }

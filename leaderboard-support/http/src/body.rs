@@ -18,13 +18,13 @@ type AnyError = Box<dyn Error + Send + Sync>;
 /// A body. Most are whole, and their readers then need no timer and no copy.
 #[derive(Debug)]
 pub enum Body {
-    Whole(Bytes),
+    Full(Bytes),
     Streamed(UnsyncBoxBody<Bytes, AnyError>),
 }
 
 impl Body {
     pub const fn empty() -> Self {
-        Self::Whole(Bytes::new())
+        Self::Full(Bytes::new())
     }
 
     pub fn new(
@@ -48,7 +48,7 @@ impl Default for Body {
 
 impl<T: Into<Bytes>> From<T> for Body {
     fn from(bytes: T) -> Self {
-        Self::Whole(bytes.into())
+        Self::Full(bytes.into())
     }
 }
 
@@ -61,22 +61,22 @@ impl http_body::Body for Body {
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, AnyError>>> {
         match self.get_mut() {
-            Self::Whole(bytes) if bytes.is_empty() => Poll::Ready(None),
-            Self::Whole(bytes) => Poll::Ready(Some(Ok(Frame::data(std::mem::take(bytes))))),
+            Self::Full(bytes) if bytes.is_empty() => Poll::Ready(None),
+            Self::Full(bytes) => Poll::Ready(Some(Ok(Frame::data(std::mem::take(bytes))))),
             Self::Streamed(body) => Pin::new(body).poll_frame(cx),
         }
     }
 
     fn is_end_stream(&self) -> bool {
         match self {
-            Self::Whole(bytes) => bytes.is_empty(),
+            Self::Full(bytes) => bytes.is_empty(),
             Self::Streamed(body) => body.is_end_stream(),
         }
     }
 
     fn size_hint(&self) -> SizeHint {
         match self {
-            Self::Whole(bytes) => SizeHint::with_exact(bytes.len() as u64),
+            Self::Full(bytes) => SizeHint::with_exact(bytes.len() as u64),
             Self::Streamed(body) => body.size_hint(),
         }
     }

@@ -17,7 +17,7 @@ pub struct Build {
 }
 
 impl Build {
-    pub fn own() -> Self {
+    pub fn current() -> Self {
         let commit = COMMIT.get().copied().unwrap_or("unknown");
         Self { version: env!("CARGO_PKG_VERSION").to_owned(), commit: commit.to_owned() }
     }

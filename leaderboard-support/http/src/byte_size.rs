@@ -20,7 +20,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_size_is_a_whole_number_with_or_without_a_unit() {
+    fn byte_size_parses_integer_with_optional_unit() {
         assert_eq!(parse_bytes("65536"), Some(65536));
         assert_eq!(parse_bytes("512KiB"), Some(512 << 10));
         assert_eq!(parse_bytes("64MiB"), Some(64 << 20));

@@ -41,7 +41,7 @@ pub struct Connector {
 }
 
 /// A connection for HTTP, in plaintext or TLS.
-pub type Wire = MaybeHttpsStream<TokioIo<Socket>>;
+pub type HttpConnection = MaybeHttpsStream<TokioIo<Socket>>;
 
 impl Connector {
     /// Without authorities there is no TLS. Waits for DNS as long as that takes.
@@ -71,7 +71,7 @@ impl Connector {
     }
 
     /// Connects to this address.
-    pub async fn connect(&self, address: &NodeAddress) -> io::Result<Wire> {
+    pub async fn connect(&self, address: &NodeAddress) -> io::Result<HttpConnection> {
         let mut connector = self.clone();
         let uri = address.uri(PathAndQuery::from_static("/"));
         poll_fn(|cx| connector.poll_ready(cx)).await.map_err(io::Error::other)?;
@@ -90,9 +90,9 @@ impl Connector {
 }
 
 impl Service<Uri> for Connector {
-    type Response = Wire;
+    type Response = HttpConnection;
     type Error = Box<dyn Error + Send + Sync>;
-    type Future = Pin<Box<dyn Future<Output = Result<Wire, Self::Error>> + Send>>;
+    type Future = Pin<Box<dyn Future<Output = Result<HttpConnection, Self::Error>> + Send>>;
 
     fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
         self.tcp.poll_ready(cx).map_err(Into::into)
@@ -110,13 +110,13 @@ impl Service<Uri> for Connector {
             let name = DefaultServerNameResolver::default().resolve(&uri)?;
             let shaking = timeout(this.patience, connector.connect(name, TokioIo::new(stream)));
             let stream = shaking.await.map_err(|_| "no TLS handshake in time")?;
-            Ok(stream.map_err(|error| why_no_tls(&error))?.into())
+            Ok(stream.map_err(|error| explain_tls_error(&error))?.into())
         })
     }
 }
 
 /// Describes the most common mistake in plain words.
-fn why_no_tls(error: &io::Error) -> String {
+fn explain_tls_error(error: &io::Error) -> String {
     let cause = error.get_ref().and_then(|cause| cause.downcast_ref::<rustls::Error>());
     match cause {
         Some(rustls::Error::InvalidMessage(_)) => "it does not speak TLS".to_owned(),

@@ -28,7 +28,7 @@ pub fn parse_request_timeout(text: &str) -> Option<Duration> {
 }
 
 /// The duration for people, rounded to a suitable unit.
-pub fn in_words(duration: Duration) -> String {
+pub fn format_duration(duration: Duration) -> String {
     let seconds = duration.as_secs();
     let (unit, name) = match seconds {
         0..120 => return format!("{seconds} s"),
@@ -44,7 +44,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_duration_has_a_unit() {
+    fn duration_requires_integer_and_unit() {
         assert_eq!(parse_duration("800ms"), Some(Duration::from_millis(800)));
         assert_eq!(parse_duration("10s"), Some(Duration::from_secs(10)));
         assert_eq!(parse_duration("2m"), Some(Duration::from_secs(120)));
@@ -55,16 +55,16 @@ mod tests {
     }
 
     #[test]
-    fn words_are_round() {
+    fn formatted_duration_rounds_to_suitable_unit() {
         for (seconds, words) in
             [(119, "119 s"), (7199, "120 minutes"), (10_000, "3 hours"), (3_455_990, "40 days")]
         {
-            assert_eq!(in_words(Duration::from_secs(seconds)), words);
+            assert_eq!(format_duration(Duration::from_secs(seconds)), words);
         }
     }
 
     #[test]
-    fn a_request_may_ask_for_a_minute() {
+    fn request_timeout_is_nonzero_and_at_most_one_minute() {
         assert_eq!(parse_request_timeout("1m"), Some(Duration::from_secs(60)));
         for text in ["0ms", "60001ms", "61s", "2m"] {
             assert_eq!(parse_request_timeout(text), None, "{text}");

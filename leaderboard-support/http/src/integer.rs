@@ -3,26 +3,26 @@
 
 /// Why a text is not a whole number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum NotWhole {
+pub enum IntegerError {
     /// It is not a number.
-    NoNumber,
+    NotANumber,
     /// It has a fraction.
     Fraction,
 }
 
 /// The whole number in a text; `None` if it does not fit.
-pub fn whole(text: &str) -> Result<Option<i64>, NotWhole> {
+pub fn parse_integer(text: &str) -> Result<Option<i64>, IntegerError> {
     let unsigned = text.strip_prefix('-').unwrap_or(text);
     if are_digits(unsigned) {
         return Ok(text.parse().ok());
     }
     let (mantissa, exponent) = match unsigned.split_once(['e', 'E']) {
-        Some((mantissa, exponent)) => (mantissa, exponent_in(exponent)?),
+        Some((mantissa, exponent)) => (mantissa, parse_exponent(exponent)?),
         None => (unsigned, 0),
     };
     let (before, after) = mantissa.split_once('.').unwrap_or((mantissa, "0"));
     if ![before, after].into_iter().all(are_digits) {
-        return Err(NotWhole::NoNumber);
+        return Err(IntegerError::NotANumber);
     }
     let digits = [before, after].concat();
     let significant = digits.trim_end_matches('0');
@@ -33,7 +33,7 @@ pub fn whole(text: &str) -> Result<Option<i64>, NotWhole> {
         return Ok(Some(0));
     }
     let Ok(zeros) = u32::try_from(zeros) else {
-        return if zeros < 0 { Err(NotWhole::Fraction) } else { Ok(None) };
+        return if zeros < 0 { Err(IntegerError::Fraction) } else { Ok(None) };
     };
     let sign = if text.starts_with('-') { "-" } else { "" };
     let number = format!("{sign}{significant}").parse::<i64>().ok();
@@ -41,10 +41,10 @@ pub fn whole(text: &str) -> Result<Option<i64>, NotWhole> {
 }
 
 /// An exponent that does not fit is as good as the highest or lowest one.
-fn exponent_in(text: &str) -> Result<i64, NotWhole> {
+fn parse_exponent(text: &str) -> Result<i64, IntegerError> {
     let digits = text.strip_prefix(['+', '-']).unwrap_or(text);
     if !are_digits(digits) {
-        return Err(NotWhole::NoNumber);
+        return Err(IntegerError::NotANumber);
     }
     let size = digits.parse::<i64>().unwrap_or(i64::MAX);
     Ok(if text.starts_with('-') { -size } else { size })
@@ -59,7 +59,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_whole_number_may_have_a_point_or_an_exponent() {
+    fn integer_parser_accepts_decimal_point_and_exponent() {
         for (text, expected) in [
             ("10", 10),
             ("10.0", 10),
@@ -76,18 +76,18 @@ mod tests {
             ("9.007199254740991E15", 9_007_199_254_740_991),
             ("-9223372036854775808", i64::MIN),
         ] {
-            assert_eq!(whole(text), Ok(Some(expected)), "{text}");
+            assert_eq!(parse_integer(text), Ok(Some(expected)), "{text}");
         }
         for text in ["1e19", "9223372036854775808", "1e99999999999999999999", "-2e400"] {
-            assert_eq!(whole(text), Ok(None), "{text}");
+            assert_eq!(parse_integer(text), Ok(None), "{text}");
         }
         for text in ["1.5E0", "10.5", "1e-1", "1.23e1", "3e-99999999999999999999"] {
-            assert_eq!(whole(text), Err(NotWhole::Fraction), "{text}");
+            assert_eq!(parse_integer(text), Err(IntegerError::Fraction), "{text}");
         }
         for text in
             ["", "-", "+1", "1e", "e1", ".5", "1.", "1,5", "0x1", "1e1.0", " 1", "--1", "1e+-1"]
         {
-            assert_eq!(whole(text), Err(NotWhole::NoNumber), "{text}");
+            assert_eq!(parse_integer(text), Err(IntegerError::NotANumber), "{text}");
         }
     }
 }

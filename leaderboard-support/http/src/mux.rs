@@ -36,10 +36,10 @@ mod tests;
 use std::io;
 
 use bytes::{Buf as _, Bytes, BytesMut};
-pub use client::{AskError, Trunk};
+pub use client::{MuxClient, MuxError};
 use http::HeaderValue;
 pub use message::RequestHead;
-pub use server::{TrunkServer, wants_trunk};
+pub use server::{MuxServer, is_mux_upgrade};
 use tokio::io::{AsyncRead, AsyncReadExt as _};
 
 /// The path that opens a trunk.
@@ -52,7 +52,7 @@ const PROTOCOL: HeaderValue = HeaderValue::from_static("leaderboard-trunk/1");
 const PREFIX_BYTES: usize = 12;
 
 /// The number of a farewell.
-const FAREWELL: u64 = 0;
+const GOAWAY: u64 = 0;
 
 /// The longest message: a head and a body at their limits, and the headers that a balancer adds.
 const MESSAGE_BYTES_MAX: usize = (1 << 20) + (32 << 10);
@@ -61,12 +61,12 @@ const MESSAGE_BYTES_MAX: usize = (1 << 20) + (32 << 10);
 const READ_BYTES: usize = 64 << 10;
 
 /// Reads frames from a connection.
-struct Frames<R> {
+struct FrameReader<R> {
     connection: R,
     held: BytesMut,
 }
 
-impl<R: AsyncRead + Unpin> Frames<R> {
+impl<R: AsyncRead + Unpin> FrameReader<R> {
     fn new(connection: R) -> Self {
         Self { connection, held: BytesMut::new() }
     }
@@ -74,7 +74,7 @@ impl<R: AsyncRead + Unpin> Frames<R> {
     /// The next frame, or `None` at a clean end. Cancelling it loses nothing.
     async fn next(&mut self) -> io::Result<Option<(u64, Bytes)>> {
         loop {
-            if let Some(frame) = self.take()? {
+            if let Some(frame) = self.take_buffered()? {
                 return Ok(Some(frame));
             }
             // Messages in use share the buffer, so more room means a new one.
@@ -88,7 +88,7 @@ impl<R: AsyncRead + Unpin> Frames<R> {
         }
     }
 
-    fn take(&mut self) -> io::Result<Option<(u64, Bytes)>> {
+    fn take_buffered(&mut self) -> io::Result<Option<(u64, Bytes)>> {
         if self.held.len() < PREFIX_BYTES {
             return Ok(None);
         }

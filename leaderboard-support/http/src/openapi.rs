@@ -44,7 +44,7 @@ impl Document {
     }
 
     /// Begins the description of a file.
-    pub fn file(&mut self, path: &'static str, id: &str, summary: &str) -> Operation<'_> {
+    pub fn file_operation(&mut self, path: &'static str, id: &str, summary: &str) -> Operation<'_> {
         Operation::new(self, "GET", path, id, summary)
     }
 
@@ -69,22 +69,22 @@ impl Document {
                 "schemas": schemas,
                 "parameters": shared::parameters(),
                 "headers": shared::headers(),
-                "securitySchemes": { "key": shared::key() },
+                "securitySchemes": { "key": shared::security_scheme() },
             },
         });
-        plain_links(&mut whole);
+        strip_doc_links(&mut whole);
         whole
     }
 }
 
 /// Doc comments link to other types. Here, these links have no target, so only their text stays.
-fn plain_links(value: &mut Value) {
+fn strip_doc_links(value: &mut Value) {
     match value {
         Value::String(text) if text.contains("[`") => {
             *text = text.replace("[`", "`").replace("`]", "`");
         }
-        Value::Array(items) => items.iter_mut().for_each(plain_links),
-        Value::Object(members) => members.values_mut().for_each(plain_links),
+        Value::Array(items) => items.iter_mut().for_each(strip_doc_links),
+        Value::Object(members) => members.values_mut().for_each(strip_doc_links),
         _ => {}
     }
 }

@@ -11,21 +11,21 @@ use hyper_util::rt::{TokioExecutor, TokioTimer};
 
 use crate::connector::Connector;
 
-type Http = Client<Connector, Full<Bytes>>;
+type HttpClient = Client<Connector, Full<Bytes>>;
 
 /// Sends requests; a clone shares the connections.
 #[derive(Clone, Debug)]
-pub struct Pool(Arc<Kind>);
+pub struct Pool(Arc<PoolKind>);
 
 #[derive(Debug)]
-enum Kind {
-    Shared(Http),
+enum PoolKind {
+    Shared(HttpClient),
     /// For a simulation: hyper closes the connections to several hosts in the order of a hash map,
     /// which no seed determines.
     PerHost {
         builder: Builder,
         connector: Connector,
-        clients: Mutex<BTreeMap<String, Http>>,
+        clients: Mutex<BTreeMap<String, HttpClient>>,
     },
 }
 
@@ -34,15 +34,15 @@ impl Pool {
         let mut builder = Client::builder(TokioExecutor::new());
         configure(builder.pool_timer(TokioTimer::new()));
         Self(Arc::new(match raft_env::is_simulated() {
-            true => Kind::PerHost { builder, connector, clients: Mutex::default() },
-            false => Kind::Shared(builder.build(connector)),
+            true => PoolKind::PerHost { builder, connector, clients: Mutex::default() },
+            false => PoolKind::Shared(builder.build(connector)),
         }))
     }
 
     pub fn request(&self, request: Request<Full<Bytes>>) -> ResponseFuture {
         match &*self.0 {
-            Kind::Shared(client) => client.request(request),
-            Kind::PerHost { builder, connector, clients } => {
+            PoolKind::Shared(client) => client.request(request),
+            PoolKind::PerHost { builder, connector, clients } => {
                 let host = request.uri().authority().map(ToString::to_string).unwrap_or_default();
                 let mut clients = raft_env::sync::lock(clients);
                 clients

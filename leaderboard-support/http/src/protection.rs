@@ -33,18 +33,18 @@ pub use authorities::{Authorities, HOW_TO_NAME_ONE};
 use client_limit::ClientLimit;
 pub(crate) use client_limit::ClientPermit;
 use cors::Cors;
-pub(crate) use cors::Visit;
-pub use cors::{Origin, OriginError, preflight_answer};
+pub(crate) use cors::CorsContext;
+pub use cors::{Origin, OriginError, preflight_response};
 pub use csrf::check_origin;
 pub(crate) use followed_files::FileError;
 use followed_files::{Followed, News};
 use keys::KeyRing;
-pub use keys::{Scope, bearer};
+pub use keys::{Scope, bearer_header};
 pub use new_key::{KeyArgs, run as run_key_command};
 pub use proxies::{Network, NetworkError, Proxies};
-use rate::{Limiter, Who};
+use rate::{ClientId, RateLimiter};
 pub use rate::{RateLimit, RateLimitError};
-pub use tls::{CertificateFiles, validity_of};
+pub use tls::{CertificateFiles, read_validity};
 use tls::{Stream, Tls};
 
 use crate::problem::Code;
@@ -103,7 +103,7 @@ pub enum ProtectionError {
 #[derive(Debug)]
 pub struct Guard {
     keys: Option<Arc<Followed<KeyRing>>>,
-    limiter: Option<Limiter>,
+    limiter: Option<RateLimiter>,
     client_limit: Option<Arc<ClientLimit>>,
     proxies: Proxies,
     cors: Option<Cors>,
@@ -114,7 +114,7 @@ pub struct Guard {
 
 /// Why a request is refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Denied {
+pub enum Denial {
     /// The request has no key.
     NoKey,
     /// The key is not valid, or no longer.
@@ -122,7 +122,7 @@ pub enum Denied {
     /// The key does not have this scope.
     NeedsScope(Scope),
     /// The client has sent too many requests, and may send the next one after this many seconds.
-    TooMany(u32),
+    RateLimited(u32),
 }
 
 impl Guard {
@@ -140,18 +140,18 @@ impl Guard {
                 None
             }
             Access::Keys(file) => {
-                let keys = Followed::open(vec![file.clone()], KeyRing::of_files)?;
+                let keys = Followed::open(vec![file.clone()], KeyRing::from_files)?;
                 let keys = Arc::new(keys);
-                followers.spawn(Arc::clone(&keys).follow(tell("API keys")));
+                followers.spawn(Arc::clone(&keys).follow(reload_logger("API keys")));
                 Some(keys)
             }
         };
         let tls = protection.tls.as_ref().map(Tls::open).transpose()?;
         if let Some(tls) = &tls {
-            followers.spawn(tls.files().follow(tell("certificate and key for clients")));
-            followers.spawn(tls.remind());
+            followers.spawn(tls.files().follow(reload_logger("certificate and key for clients")));
+            followers.spawn(tls.expiry_warning_loop());
         }
-        let limiter = protection.rate_limit.map(Limiter::new);
+        let limiter = protection.rate_limit.map(RateLimiter::new);
         let client_limit = protection.connections_per_client.map(ClientLimit::new);
         let proxies = Proxies::new(protection.trusted_proxies.clone());
         let cors = Cors::new(&protection.cors_origins);
@@ -164,7 +164,7 @@ impl Guard {
     }
 
     /// Whether everybody may send any number of requests.
-    pub fn is_open(&self) -> bool {
+    pub fn is_unrestricted(&self) -> bool {
         self.keys.is_none() && self.limiter.is_none()
     }
 
@@ -176,19 +176,19 @@ impl Guard {
     /// Reserves one more connection for `peer`, unless it has too many.
     pub(crate) fn client_permit(&self, peer: IpAddr) -> Option<ClientPermit> {
         match &self.client_limit {
-            Some(client_limit) if !self.proxies.are_trusted_at(peer) => client_limit.take(peer),
+            Some(client_limit) if !self.proxies.is_trusted(peer) => client_limit.try_acquire(peer),
             _ => Some(ClientPermit::uncounted()),
         }
     }
 
     /// Accepts a connection, with TLS if configured, within `patience`. `None` if that fails.
-    pub async fn receive(
+    pub async fn accept(
         &self,
         stream: net::Stream,
         patience: Duration,
         stopping: &mut watch::Receiver<bool>,
     ) -> Option<Stream> {
-        tls::receive(self.tls.as_ref(), stream, patience, stopping).await
+        tls::accept_stream(self.tls.as_ref(), stream, patience, stopping).await
     }
 
     /// The scheme that clients use.
@@ -197,9 +197,9 @@ impl Guard {
     }
 
     /// Checks the origin of the page that has sent this request, if any (CORS).
-    pub fn visit<B>(&self, request: &Request<B>) -> Visit {
-        let without = || Visit::without_cors(request);
-        self.cors.as_ref().map_or_else(without, |cors| cors.visit(request))
+    pub fn cors_context<B>(&self, request: &Request<B>) -> CorsContext {
+        let without = || CorsContext::without_cors(request);
+        self.cors.as_ref().map_or_else(without, |cors| cors.context_for(request))
     }
 
     /// Checks whether a request from `peer` is allowed that needs a key of this scope, if any. Call
@@ -209,33 +209,33 @@ impl Guard {
         peer: IpAddr,
         headers: &HeaderMap,
         scope: Option<Scope>,
-    ) -> Result<(), Denied> {
-        if self.is_open() {
+    ) -> Result<(), Denial> {
+        if self.is_unrestricted() {
             return Ok(());
         }
         let ring = self.keys.as_ref().map(|keys| keys.current());
         let key = match &ring {
             None => None,
             Some(ring) => {
-                let find = |secret| ring.find(secret).ok_or(Denied::UnknownKey);
-                Some(secret_in(headers).and_then(find))
+                let find = |secret| ring.find(secret).ok_or(Denial::UnknownKey);
+                Some(extract_api_key(headers).and_then(find))
             }
         };
         // The rate limit comes first, to count clients that try one key after the other.
         if let Some(limiter) = &self.limiter {
             let who = match &key {
-                Some(Ok(key)) => Some(Who::Key(&key.name)),
-                _ => self.proxies.client(peer, headers).map(Who::at),
+                Some(Ok(key)) => Some(ClientId::Key(&key.name)),
+                _ => self.proxies.client_ip(peer, headers).map(ClientId::from_ip),
             };
-            who.map_or(Ok(()), |who| limiter.take(who)).map_err(Denied::too_many)?;
+            who.map_or(Ok(()), |who| limiter.try_acquire(who)).map_err(Denial::rate_limited)?;
         }
         let (Some(key), Some(scope)) = (key, scope) else { return Ok(()) };
-        if key?.scope < scope { Err(Denied::NeedsScope(scope)) } else { Ok(()) }
+        if key?.scope < scope { Err(Denial::NeedsScope(scope)) } else { Ok(()) }
     }
 
     /// Resolves when the key of a response in progress, such as a stream, is revoked or loses
     /// `scope`. Never resolves if no key is needed.
-    pub fn taken_back(
+    pub fn wait_revoked(
         &self,
         authorization: Option<HeaderValue>,
         scope: Option<Scope>,
@@ -245,7 +245,7 @@ impl Guard {
             let (Some(mut rings), Some(scope)) = (rings, scope) else {
                 return std::future::pending().await;
             };
-            let secret = authorization.as_ref().and_then(secret_of).unwrap_or_default();
+            let secret = authorization.as_ref().and_then(parse_bearer).unwrap_or_default();
             let is_good = |ring: &KeyRing| ring.find(secret).is_some_and(|key| key.scope >= scope);
             // An error means that the guard is gone, and the server with it.
             drop(rings.wait_for(|ring| !is_good(ring)).await);
@@ -254,7 +254,7 @@ impl Guard {
 }
 
 /// Logs changes of these files.
-fn tell(what: &'static str) -> impl Fn(News) {
+fn reload_logger(what: &'static str) -> impl Fn(News) {
     move |news| match news {
         News::Replaced => tracing::info!(
             target: "leaderboard_app::protection::files",
@@ -276,36 +276,36 @@ fn tell(what: &'static str) -> impl Fn(News) {
 }
 
 /// The key in `Authorization: Bearer …` (RFC 6750 §2.1).
-fn secret_in(headers: &HeaderMap) -> Result<&[u8], Denied> {
+fn extract_api_key(headers: &HeaderMap) -> Result<&[u8], Denial> {
     let mut given = headers.get_all(AUTHORIZATION).iter();
-    let value = given.next().ok_or(Denied::NoKey)?;
-    let secret = secret_of(value).filter(|_| given.next().is_none());
-    secret.ok_or(Denied::UnknownKey)
+    let value = given.next().ok_or(Denial::NoKey)?;
+    let secret = parse_bearer(value).filter(|_| given.next().is_none());
+    secret.ok_or(Denial::UnknownKey)
 }
 
-fn secret_of(authorization: &HeaderValue) -> Option<&[u8]> {
+fn parse_bearer(authorization: &HeaderValue) -> Option<&[u8]> {
     let (scheme, secret) = authorization.as_bytes().split_at_checked(7)?;
     scheme.eq_ignore_ascii_case(b"bearer ").then(|| secret.trim_ascii())
 }
 
-impl Denied {
-    fn too_many(wait: Duration) -> Self {
+impl Denial {
+    fn rate_limited(wait: Duration) -> Self {
         let seconds = wait.as_secs() + u64::from(wait.subsec_nanos() > 0);
-        Self::TooMany(u32::try_from(seconds).unwrap_or(u32::MAX))
+        Self::RateLimited(u32::try_from(seconds).unwrap_or(u32::MAX))
     }
 
     pub const fn code(self) -> Code {
         match self {
             Self::NoKey | Self::UnknownKey => Code::KeyRequired,
             Self::NeedsScope(_) => Code::ScopeRequired,
-            Self::TooMany(_) => Code::TooManyRequests,
+            Self::RateLimited(_) => Code::TooManyRequests,
         }
     }
 
     /// The header for programs: how to authenticate (RFC 6750 §3), or when to try again.
     pub fn header(self) -> (HeaderName, HeaderValue) {
         let challenge = match self {
-            Self::TooMany(seconds) => return (RETRY_AFTER, seconds.into()),
+            Self::RateLimited(seconds) => return (RETRY_AFTER, seconds.into()),
             Self::NoKey => r#"Bearer realm="leaderboard""#,
             Self::UnknownKey => r#"Bearer realm="leaderboard", error="invalid_token""#,
             Self::NeedsScope(Scope::Read) => {
@@ -332,7 +332,7 @@ impl Denied {
             Self::NeedsScope(scope) => {
                 format!("This requires a key with the scope `{scope}`.")
             }
-            Self::TooMany(seconds) => {
+            Self::RateLimited(seconds) => {
                 format!("You have sent too many requests; try again in {seconds} s.")
             }
         }

@@ -31,7 +31,7 @@ static RECORDER: OnceLock<Option<PrometheusHandle>> = OnceLock::new();
 
 /// Begins to collect metrics, once per process, and before anything starts that counts. If the
 /// program has its own recorder, that one stays, and [`render`] has nothing to show.
-pub fn collect() {
+pub fn init_recorder() {
     recorder();
 }
 
@@ -42,7 +42,7 @@ pub fn render() -> String {
 
 /// Appends a metric with a series for each value of a label, as they are now. The recorder would
 /// keep the series of a value that has gone.
-pub fn tell<V: Display>(
+pub fn append_metric<V: Display>(
     text: &mut String,
     (name, kind, help): (&str, &str, &str),
     label: &str,
@@ -69,15 +69,15 @@ fn recorder() -> Option<&'static PrometheusHandle> {
         let recorder = builder.and_then(PrometheusBuilder::install_recorder);
         let nothing = |error: &dyn Error| tracing::warn!(target: "leaderboard_app::recorder", "there are no metrics to show: {error}");
         let recorder = recorder.inspect_err(|error| nothing(error)).ok()?;
-        tidy(recorder.clone()).inspect_err(|error| nothing(error)).ok()?;
-        tell_process();
+        spawn_upkeep(recorder.clone()).inspect_err(|error| nothing(error)).ok()?;
+        record_process_metrics();
         Some(recorder)
     };
     RECORDER.get_or_init(install).as_ref()
 }
 
-fn tell_process() {
-    let Build { version, commit } = Build::own();
+fn record_process_metrics() {
+    let Build { version, commit } = Build::current();
     metrics::describe_gauge!("leaderboard_build_info", "1, with this program's version and commit");
     metrics::gauge!("leaderboard_build_info", "version" => version, "commit" => commit).set(1.0);
     metrics::describe_gauge!("process_start_time_seconds", "When this process started, since 1970");
@@ -85,7 +85,7 @@ fn tell_process() {
 }
 
 /// Moves recorded values into the buckets regularly: they must not pile up if nobody reads them.
-fn tidy(recorder: PrometheusHandle) -> io::Result<JoinHandle<()>> {
+fn spawn_upkeep(recorder: PrometheusHandle) -> io::Result<JoinHandle<()>> {
     thread::Builder::new().name("metrics".to_owned()).spawn(move || {
         loop {
             thread::sleep(TIDY_INTERVAL);

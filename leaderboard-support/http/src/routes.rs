@@ -24,7 +24,7 @@ pub enum Kind {
     /// A write of a whole file, which takes long.
     Upload,
     /// An operator's request about the nodes. It has no idempotency key, so it is not sent again.
-    Order,
+    AdminRequest,
 }
 
 /// One method of one path.
@@ -76,12 +76,12 @@ routes! {
 
     CLUSTER: GET "/v1/cluster" Some(Read), Read;
     CLUSTER_EVENTS: GET "/v1/cluster/events" Some(Read), Stream;
-    ADD_MEMBER: POST "/v1/cluster/members" Some(Admin), Order;
-    PROMOTE_MEMBER: POST "/v1/cluster/members/{member}" Some(Admin), Order;
-    REMOVE_MEMBER: DELETE "/v1/cluster/members/{member}" Some(Admin), Order;
-    TRANSFER_LEADERSHIP: POST "/v1/cluster/leader:transfer" Some(Admin), Order;
-    RESET_TIME: POST "/v1/cluster/time:reset" Some(Admin), Order;
-    CUT_SNAPSHOT: POST "/v1/snapshots" Some(Admin), Order;
+    ADD_MEMBER: POST "/v1/cluster/members" Some(Admin), AdminRequest;
+    PROMOTE_MEMBER: POST "/v1/cluster/members/{member}" Some(Admin), AdminRequest;
+    REMOVE_MEMBER: DELETE "/v1/cluster/members/{member}" Some(Admin), AdminRequest;
+    TRANSFER_LEADERSHIP: POST "/v1/cluster/leader:transfer" Some(Admin), AdminRequest;
+    RESET_TIME: POST "/v1/cluster/time:reset" Some(Admin), AdminRequest;
+    CUT_SNAPSHOT: POST "/v1/snapshots" Some(Admin), AdminRequest;
     // A backup contains everything, including the idempotency keys of clients.
     TAKE_BACKUP: GET "/v1/backup" Some(Admin), Stream;
     METRICS: GET "/metrics" Some(Read), Read;
@@ -242,7 +242,7 @@ impl Path {
     /// The kind of a request with this method. Nodes may be newer than the balancer, so an unknown
     /// method may be an operator's request.
     pub fn kind(&self, method: &Method) -> Kind {
-        let unknown = if method.is_safe() { Kind::Read } else { Kind::Order };
+        let unknown = if method.is_safe() { Kind::Read } else { Kind::AdminRequest };
         self.route(method).map_or(unknown, |route| route.kind)
     }
 }
@@ -257,7 +257,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_path_is_found_by_its_pattern() {
+    fn request_path_resolves_to_route_pattern() {
         for path in &paths()[..paths().len() - 1] {
             assert_eq!(find(path.pattern).pattern, path.pattern);
         }
@@ -276,7 +276,7 @@ mod tests {
     }
 
     #[test]
-    fn a_method_that_is_not_there_needs_what_the_path_needs() {
+    fn unsupported_method_requires_scope_of_path() {
         let scopes = |path: &str| {
             let path = find(path);
             [Method::GET, Method::HEAD, Method::POST, Method::DELETE].map(|it| path.scope(&it))
@@ -292,7 +292,7 @@ mod tests {
     }
 
     #[test]
-    fn of_the_balancers_paths_only_orders_for_the_launcher_need_an_operator() {
+    fn balancer_paths_need_admin_only_for_launcher_actions() {
         let scope = |method, path| BalancerPath::find(path).map(|path| path.scope(&method));
         assert_eq!(scope(Method::POST, "/lb/launcher/kill/2"), Some(Admin));
         assert_eq!(scope(Method::GET, "/lb/launcher"), Some(Read));
@@ -303,27 +303,27 @@ mod tests {
     }
 
     #[test]
-    fn only_what_nodes_recognise_or_what_changes_nothing_is_sent_again() {
+    fn only_reads_and_keyed_writes_are_classified_retryable() {
         let kind = |method, path| find(path).kind(&method);
         assert_eq!(kind(Method::POST, "/add_vote"), Kind::Write);
         assert_eq!(kind(Method::POST, "/v1/boards/b/players:batchGet"), Kind::Read);
-        assert_eq!(kind(Method::POST, "/v1/cluster/members/4:promote"), Kind::Order);
+        assert_eq!(kind(Method::POST, "/v1/cluster/members/4:promote"), Kind::AdminRequest);
         assert_eq!(kind(Method::HEAD, "/v1/cluster"), Kind::Read);
-        assert_eq!(kind(Method::POST, "/v2/orders"), Kind::Order);
-        assert_eq!(kind(Method::DELETE, "/v1/boards/b/players:batchGet"), Kind::Order);
+        assert_eq!(kind(Method::POST, "/v2/orders"), Kind::AdminRequest);
+        assert_eq!(kind(Method::DELETE, "/v1/boards/b/players:batchGet"), Kind::AdminRequest);
     }
 
     /// A key with the scope `read` cannot change anything, and only an operator's key changes
     /// boards, players and nodes.
     #[test]
-    fn scopes_fit_kinds() {
+    fn mutating_routes_require_submit_or_admin_scope() {
         for route in ROUTES {
             let submits = ["/add_vote", "/v1/boards/{board}/scores", "/v1/boards/{board}/import"]
                 .contains(&route.pattern);
             let least = match route.kind {
                 Kind::Read | Kind::Stream => None,
                 Kind::Write | Kind::Upload if submits => Some(Submit),
-                Kind::Write | Kind::Upload | Kind::Order => Some(Admin),
+                Kind::Write | Kind::Upload | Kind::AdminRequest => Some(Admin),
             };
             assert!(route.scope >= least, "{route:?}");
             assert!(

@@ -24,9 +24,9 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use tracing::{debug, warn};
 
-use super::connection::exchange::Watched;
+use super::connection::exchange::TrackedBody;
 use super::connection::framing::FramingError;
-use super::connection::slots::{Busy, ConnectionLimit, Slot};
+use super::connection::slots::{BusyGuard, ConnectionLimit, Slot};
 use super::connection::stream::ClientStream;
 use super::protection::Guard;
 
@@ -81,7 +81,7 @@ pub trait Handler: Clone + Send + Sync + 'static {
     fn upgrade(
         &self,
         request: &mut Request<Incoming>,
-        busy: impl FnOnce() -> Busy,
+        busy: impl FnOnce() -> BusyGuard,
     ) -> Option<Response<Self::Body>> {
         let _ = (request, busy);
         None
@@ -90,7 +90,7 @@ pub trait Handler: Clone + Send + Sync + 'static {
     /// Answers a request. With a `refusal`, it replaces one that was refused for this reason.
     fn answer(
         &self,
-        request: Request<Watched<Incoming>>,
+        request: Request<TrackedBody<Incoming>>,
         refusal: Option<FramingError>,
     ) -> impl Future<Output = Response<Self::Body>> + Send;
 }
@@ -108,7 +108,7 @@ pub async fn serve<H: Handler>(
     let mut connections = JoinSet::new();
     let server = Server { guard, limits, stopping: stop.subscribe() };
     tokio::select! {
-        () = server.accept(&listener, &handler, &mut connections) => {}
+        () = server.accept_loop(&listener, &handler, &mut connections) => {}
         () = shutdown => {}
     }
     drop((listener, server, handler));
@@ -126,7 +126,7 @@ pub async fn serve<H: Handler>(
 
 /// Ends the connection when the other side has not confirmed data for [`VANISHED_TIMEOUT`], or for
 /// as long as a client may pause. By default, systems wait for a quarter of an hour.
-fn give_up_vanished(stream: &TcpStream, pause_max: Duration) -> io::Result<()> {
+fn set_user_timeout(stream: &TcpStream, pause_max: Duration) -> io::Result<()> {
     let limit = u32::try_from(VANISHED_TIMEOUT.max(pause_max).as_millis()).unwrap_or(u32::MAX);
     #[cfg(target_os = "linux")]
     rustix::net::sockopt::set_tcp_user_timeout(stream, limit)?;
@@ -144,7 +144,7 @@ struct Server {
 
 impl Server {
     /// Accepts connections for ever; when there are too many, the next one waits for a free slot.
-    async fn accept<H: Handler>(
+    async fn accept_loop<H: Handler>(
         &self,
         listener: &Listener,
         handler: &impl Fn(SocketAddr) -> H,
@@ -160,9 +160,9 @@ impl Server {
                         log!(H, debug, %client, "closed a connection: its client has too many");
                         continue;
                     };
-                    let slot = limit.take(client_permit).await;
+                    let slot = limit.acquire(client_permit).await;
                     let serving =
-                        self.clone().connection(stream, handler(client), Arc::clone(&slot));
+                        self.clone().serve_connection(stream, handler(client), Arc::clone(&slot));
                     connections.spawn(slot.serve(serving));
                 }
                 Err(error) => {
@@ -174,39 +174,39 @@ impl Server {
     }
 
     /// Serves one connection to its last request, or until it switches to another protocol.
-    async fn connection<H: Handler>(mut self, stream: Stream, handler: H, slot: Arc<Slot>) {
+    async fn serve_connection<H: Handler>(mut self, stream: Stream, handler: H, slot: Arc<Slot>) {
         let Limits { head_timeout, head_bytes_max, .. } = self.limits;
         if let Some(socket) = stream.as_tcp() {
             // Replies are small and complete: waiting to fill a packet would only delay them.
             if let Err(error) = socket.set_nodelay(true) {
                 log!(H, debug, %error, "cannot set TCP_NODELAY");
             }
-            if let Err(error) = give_up_vanished(socket, head_timeout) {
+            if let Err(error) = set_user_timeout(socket, head_timeout) {
                 log!(H, debug, %error, "cannot set TCP_USER_TIMEOUT");
             }
         }
-        let received = self.guard.receive(stream, head_timeout, &mut self.stopping).await;
+        let received = self.guard.accept(stream, head_timeout, &mut self.stopping).await;
         let Some(stream) = received else { return };
         let exchange = slot.exchange().clone();
         let stream = ClientStream::new(stream, head_bytes_max, exchange.clone())
             .with_write_timeout(head_timeout, Arc::clone(&slot));
         let service = service_fn(|mut request: Request<Incoming>| {
-            let (busy, refusal) = (slot.busy(), exchange.refusal(&request));
-            let upgraded = handler.upgrade(&mut request, || slot.busy());
+            let (busy, refusal) = (slot.mark_busy(), exchange.framing_error(&request));
+            let upgraded = handler.upgrade(&mut request, || slot.mark_busy());
             if upgraded.as_ref().is_some_and(|it| it.status() == StatusCode::SWITCHING_PROTOCOLS) {
-                exchange.upgrade();
+                exchange.mark_upgraded();
             }
             let (handler, exchange) = (handler.clone(), exchange.clone());
             async move {
                 let response = match upgraded {
                     Some(response) => response,
                     None => {
-                        let mut response = handler.answer(exchange.watch(request), refusal).await;
-                        exchange.close_after(response.headers_mut());
+                        let mut response = handler.answer(exchange.track(request), refusal).await;
+                        exchange.close_if_unfinished(response.headers_mut());
                         response
                     }
                 };
-                Ok::<_, Infallible>(response.map(|body| busy.until_sent(body)))
+                Ok::<_, Infallible>(response.map(|body| busy.attach_to_body(body)))
             }
         });
         let connection = http1::Builder::new()
@@ -240,7 +240,7 @@ impl Server {
         }
         // Hyper does not close a connection on which a request has asked for another protocol, even
         // if the server has not accepted it.
-        if let Some(upgrade) = exchange.take_declined()
+        if let Some(upgrade) = exchange.take_declined_upgrade()
             && let Ok(connection) = upgrade.await
         {
             // An error only means that the client has left.
@@ -256,11 +256,11 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_client_that_has_vanished_is_given_up() {
+    async fn tcp_user_timeout_covers_longest_client_pause() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
         for (pause_max, limit) in [(1, 30_000), (120, 120_000)] {
-            give_up_vanished(&client, Duration::from_secs(pause_max)).unwrap();
+            set_user_timeout(&client, Duration::from_secs(pause_max)).unwrap();
             assert_eq!(rustix::net::sockopt::tcp_user_timeout(&client).unwrap(), limit);
         }
     }

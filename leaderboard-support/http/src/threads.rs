@@ -29,7 +29,7 @@ impl Threads {
 
     /// A runtime with these threads. A single one needs no work stealing: its scheduler runs tasks
     /// in the order in which they became ready, which makes larger batches.
-    pub fn runtime(self) -> io::Result<Runtime> {
+    pub fn build_runtime(self) -> io::Result<Runtime> {
         match self.count() {
             1 => Builder::new_current_thread().enable_all().build(),
             count => Builder::new_multi_thread().worker_threads(count).enable_all().build(),

@@ -89,30 +89,30 @@ pub(crate) struct Columns {
 
 /// Why the names do not tell the columns.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Unclear {
+pub(crate) enum ColumnError {
     /// They are not names of columns.
-    None,
+    NotFound,
     /// Several columns would do. It says which, and the option to choose with.
-    Several(String),
+    Ambiguous(String),
 }
 
 /// The columns that the user has chosen. They are parsed once, not for each column or row: the
 /// user also decides how long their names are.
-pub(crate) struct Chosen {
-    player: Option<Choice>,
-    score: Option<Choice>,
+pub(crate) struct ColumnSelection {
+    player: Option<ColumnSelector>,
+    score: Option<ColumnSelector>,
 }
 
-struct Choice {
+struct ColumnSelector {
     name: String,
     /// From 0, if the name is a number.
     number: Option<usize>,
 }
 
-impl Chosen {
-    pub(crate) fn of(hints: &Hints) -> Self {
-        let choice = |text: &str| Choice {
-            name: plain(text),
+impl ColumnSelection {
+    pub(crate) fn from_hints(hints: &Hints) -> Self {
+        let choice = |text: &str| ColumnSelector {
+            name: normalize_name(text),
             number: text.parse().ok().and_then(|number: usize| number.checked_sub(1)),
         };
         Self {
@@ -124,12 +124,15 @@ impl Chosen {
 
 impl Columns {
     /// Finds the columns by their names.
-    pub(crate) fn named<T: AsRef<str>>(names: &[T], chosen: &Chosen) -> Result<Self, Unclear> {
-        let plain: Vec<String> = names.iter().map(|name| plain(name.as_ref())).collect();
-        let player = find(&plain, chosen.player.as_ref(), &PLAYER, "--player-column")?;
-        let score = find(&plain, chosen.score.as_ref(), &SCORE, "--score-column")?;
+    pub(crate) fn from_names<T: AsRef<str>>(
+        names: &[T],
+        chosen: &ColumnSelection,
+    ) -> Result<Self, ColumnError> {
+        let plain: Vec<String> = names.iter().map(|name| normalize_name(name.as_ref())).collect();
+        let player = find_column(&plain, chosen.player.as_ref(), &PLAYER, "--player-column")?;
+        let score = find_column(&plain, chosen.score.as_ref(), &SCORE, "--score-column")?;
         if player == score {
-            return Err(Unclear::None);
+            return Err(ColumnError::NotFound);
         }
         let metadata = plain.iter().position(|name| name == "metadata");
         Ok(Self { player, score, metadata })
@@ -137,36 +140,38 @@ impl Columns {
 }
 
 /// Whether a text is the name of a column.
-pub(crate) fn is_name(text: &str) -> bool {
-    let name = plain(text);
+pub(crate) fn is_known_column(text: &str) -> bool {
+    let name = normalize_name(text);
     PLAYER.iter().chain(&SCORE).any(|group| group.contains(&&*name))
 }
 
 /// The letters and digits of a name.
-pub(crate) fn plain(name: &str) -> String {
+pub(crate) fn normalize_name(name: &str) -> String {
     name.chars().filter(|c| c.is_alphanumeric()).flat_map(char::to_lowercase).collect()
 }
 
-fn find(
+fn find_column(
     names: &[String],
-    wanted: Option<&Choice>,
+    wanted: Option<&ColumnSelector>,
     known: &[&[&str]],
     option: &str,
-) -> Result<usize, Unclear> {
+) -> Result<usize, ColumnError> {
     if let Some(wanted) = wanted {
         let found = names.iter().position(|name| *name == wanted.name);
-        return found.or(wanted.number.filter(|number| *number < names.len())).ok_or(Unclear::None);
+        return found
+            .or(wanted.number.filter(|number| *number < names.len()))
+            .ok_or(ColumnError::NotFound);
     }
     for group in known {
         let mut found = (0..names.len()).filter(|at| group.contains(&&*names[*at]));
         let Some(first) = found.next() else { continue };
         let Some(second) = found.next() else { return Ok(first) };
-        return Err(Unclear::Several(format!(
+        return Err(ColumnError::Ambiguous(format!(
             "the columns {:?} and {:?} could both be meant: choose one with {option} {}",
             names[first],
             names[second],
             first + 1
         )));
     }
-    Err(Unclear::None)
+    Err(ColumnError::NotFound)
 }

@@ -84,7 +84,7 @@ pub struct BadRow {
 
 /// Why there is no row here.
 #[derive(Debug, thiserror::Error)]
-pub enum Fault {
+pub enum RowError {
     /// Only this row is bad.
     #[error("line {}: {}", .0.line, .0.why)]
     Row(BadRow),
@@ -95,6 +95,6 @@ pub enum Fault {
     Io(#[from] io::Error),
 }
 
-fn stop<T>(line: u64, why: impl Into<String>) -> Result<T, Fault> {
-    Err(Fault::Stop { line, why: why.into() })
+fn fatal_error<T>(line: u64, why: impl Into<String>) -> Result<T, RowError> {
+    Err(RowError::Stop { line, why: why.into() })
 }

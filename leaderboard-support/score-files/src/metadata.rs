@@ -25,7 +25,7 @@ pub enum MetadataError {
 
 /// The metadata as it is stored: without white space, its numbers digit for digit. `None` for
 /// `null`.
-pub fn checked(json: &str) -> Result<Option<String>, MetadataError> {
+pub fn validate_and_compact(json: &str) -> Result<Option<String>, MetadataError> {
     let json: &RawValue = serde_json::from_str(json).map_err(|_| MetadataError::NotJson)?;
     let (json, depth) = match serde_json::from_str::<String>(json.get()) {
         Ok(text) => (Value::from(text).to_string(), 0),
@@ -69,17 +69,23 @@ mod tests {
     use super::*;
 
     #[test]
-    fn metadata_at_its_limits_is_kept_and_beyond_them_refused() {
+    fn metadata_size_and_depth_limits_are_exact() {
         let nested = |depth| "[".repeat(depth) + r#""[{""# + &"]".repeat(depth);
         let text = |bytes: usize| format!("\"{}\"", "a".repeat(bytes - 2));
         for json in [nested(DEPTH_MAX), text(4096)] {
-            assert_eq!(checked(&format!(" {json}\n")).unwrap(), Some(json));
+            assert_eq!(validate_and_compact(&format!(" {json}\n")).unwrap(), Some(json));
         }
-        assert!(matches!(checked(&nested(DEPTH_MAX + 1)), Err(MetadataError::TooDeep)));
-        assert!(matches!(checked(&text(4097)), Err(MetadataError::TooLong)));
-        assert!(matches!(checked("1 2"), Err(MetadataError::NotJson)));
+        assert!(matches!(
+            validate_and_compact(&nested(DEPTH_MAX + 1)),
+            Err(MetadataError::TooDeep)
+        ));
+        assert!(matches!(validate_and_compact(&text(4097)), Err(MetadataError::TooLong)));
+        assert!(matches!(validate_and_compact("1 2"), Err(MetadataError::NotJson)));
         for json in ["1e999", r#""\ud83d""#, r#"{"\ud83d":1}"#] {
-            assert!(matches!(checked(json), Err(MetadataError::Unreadable(_))), "{json}");
+            assert!(
+                matches!(validate_and_compact(json), Err(MetadataError::Unreadable(_))),
+                "{json}"
+            );
         }
     }
 }

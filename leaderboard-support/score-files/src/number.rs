@@ -34,8 +34,8 @@ use NumberError::{Ambiguous, NotANumber, NotWhole, TooLarge};
 
 /// Parses a score. `mark` decides about texts such as `1.234`, which are ambiguous otherwise.
 pub(crate) fn parse(text: &str, mark: Option<DecimalMark>) -> Result<Score, NumberError> {
-    let text: String = text.trim().chars().map(plain).collect();
-    let (is_negative, digits) = without_sign(text.trim());
+    let text: String = text.trim().chars().map(fold_to_ascii).collect();
+    let (is_negative, digits) = split_sign(text.trim());
     let (mantissa, exponent) = match digits.split_once(['e', 'E']) {
         None => (digits, None),
         Some((mantissa, exponent)) => {
@@ -43,7 +43,7 @@ pub(crate) fn parse(text: &str, mark: Option<DecimalMark>) -> Result<Score, Numb
             (mantissa, Some(exponent.clamp(-400, 400)))
         }
     };
-    let (mut digits, fraction) = split(mantissa, mark, exponent.is_some())?;
+    let (mut digits, fraction) = split_at_decimal_mark(mantissa, mark, exponent.is_some())?;
     digits.push_str(fraction);
     if digits.is_empty() {
         return Err(NotANumber);
@@ -67,7 +67,7 @@ pub(crate) fn parse(text: &str, mark: Option<DecimalMark>) -> Result<Score, Numb
 }
 
 /// The ASCII character for one that looks or counts like it.
-fn plain(character: char) -> char {
+fn fold_to_ascii(character: char) -> char {
     let digit = |zero: char| char::from_digit(character as u32 - zero as u32, 10);
     match character {
         '０'..='９' => digit('０').unwrap_or(character),
@@ -85,7 +85,7 @@ fn plain(character: char) -> char {
 }
 
 /// Takes off the sign, also where accountants write it: `(12)` and `12-`.
-fn without_sign(text: &str) -> (bool, &str) {
+fn split_sign(text: &str) -> (bool, &str) {
     let in_brackets = text.strip_prefix('(').and_then(|text| text.strip_suffix(')'));
     let after =
         || text.strip_suffix('-').filter(|text| text.starts_with(|c: char| c.is_ascii_digit()));
@@ -96,7 +96,7 @@ fn without_sign(text: &str) -> (bool, &str) {
 }
 
 /// Splits a number into the digits before and after its decimal mark.
-fn split(
+fn split_at_decimal_mark(
     text: &str,
     mark: Option<DecimalMark>,
     has_exponent: bool,
@@ -152,7 +152,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn scores_are_read_as_they_are_written() {
+    fn scores_parse_in_common_number_formats() {
         for (text, expected) in [
             ("10", Ok(10)),
             (" +10 ", Ok(10)),
@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn the_decimal_mark_decides_what_is_ambiguous() {
+    fn explicit_decimal_mark_resolves_ambiguity() {
         let parse = |text, mark| parse(text, Some(mark)).map(Score::get);
         assert_eq!(parse("1.234", DecimalMark::Comma), Ok(1234));
         assert_eq!(parse("1.234", DecimalMark::Point), Err(NotWhole));

@@ -4,20 +4,20 @@
 use std::io::Read;
 
 use super::number::{self, DecimalMark, NumberError};
-use super::text::{Text, utf8};
-use super::{BadRow, Fault, Row, columns, stop};
+use super::text::{TextReader, decode_utf8};
+use super::{BadRow, Row, RowError, columns, fatal_error};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Redis {
+pub(crate) enum RedisLayout {
     Piped,
     /// With numbers and quotes.
     Terminal,
 }
 
-impl Redis {
+impl RedisLayout {
     /// Recognises the output by its first lines. If it `is_told` that it is one, a player may also
     /// be called like the column of a table.
-    pub(crate) fn find(head: &[u8], is_told: bool) -> Option<Self> {
+    pub(crate) fn detect(head: &[u8], is_told: bool) -> Option<Self> {
         let head = String::from_utf8_lossy(head);
         let lines = head.split(['\r', '\n']).map(str::trim).filter(|line| !line.is_empty());
         let lines: Vec<&str> = lines.take(50).collect();
@@ -25,7 +25,7 @@ impl Redis {
         if lines
             .iter()
             .take(3)
-            .any(|line| without_numbers(line).is_some_and(|it| it.starts_with('"')))
+            .any(|line| strip_list_numbers(line).is_some_and(|it| it.starts_with('"')))
         {
             return Some(Self::Terminal);
         }
@@ -34,13 +34,17 @@ impl Redis {
                 || line.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'+' | b'-' | b'.' | b'e'))
         };
         let mut pairs = lines.chunks_exact(2);
-        let is_header = !is_told && lines.first().is_some_and(|line| columns::is_name(line));
+        let is_header =
+            !is_told && lines.first().is_some_and(|line| columns::is_known_column(line));
         (lines.len() > 1 && !is_header && pairs.all(|pair| is_number(pair[1])))
             .then_some(Self::Piped)
     }
 
     /// The next player and score.
-    pub(crate) fn next<R: Read>(self, text: &mut Text<R>) -> Result<Option<Row>, Fault> {
+    pub(crate) fn next_row<R: Read>(
+        self,
+        text: &mut TextReader<R>,
+    ) -> Result<Option<Row>, RowError> {
         let Some((line, player, after_gap)) = self.next_item(text)? else { return Ok(None) };
         // An empty line may also separate two outputs.
         if after_gap
@@ -48,23 +52,29 @@ impl Redis {
         {
             let why = "it follows an empty line: if that is a player without a name, and this the \
                        score, remove both lines; if not, remove only the empty one";
-            return stop(line, why);
+            return fatal_error(line, why);
         }
         let Some((at, score, _)) = self.next_item(text)? else {
-            return stop(line, "the score of the last player is missing: is the output complete?");
+            return fatal_error(
+                line,
+                "the score of the last player is missing: is the output complete?",
+            );
         };
         let parsed = number::parse(&score, Some(DecimalMark::Point));
         if parsed == Err(NumberError::NotANumber) && !score.ends_with("inf") {
-            return stop(
+            return fatal_error(
                 at,
                 format!("here should be the score of {player:?}, added by `withscores`"),
             );
         }
-        BadRow { line, player, score, ..BadRow::default() }.with_score(parsed)
+        BadRow { line, player, score, ..BadRow::default() }.validate(parsed)
     }
 
     /// The next player or score, its line, and whether that follows an empty one in a pipe.
-    fn next_item<R: Read>(self, text: &mut Text<R>) -> Result<Option<(u64, String, bool)>, Fault> {
+    fn next_item<R: Read>(
+        self,
+        text: &mut TextReader<R>,
+    ) -> Result<Option<(u64, String, bool)>, RowError> {
         let mut after_gap = false;
         while let Some((line, item)) = text.next_line()? {
             match self {
@@ -73,9 +83,9 @@ impl Redis {
                 }
                 Self::Piped => after_gap = true,
                 Self::Terminal => {
-                    if let Some(item) = without_numbers(&item) {
+                    if let Some(item) = strip_list_numbers(&item) {
                         let item = item.strip_prefix("(double) ").unwrap_or(item);
-                        return unquoted(line, item).map(|item| Some((line, item, false)));
+                        return unquote(line, item).map(|item| Some((line, item, false)));
                     }
                 }
             }
@@ -85,7 +95,7 @@ impl Redis {
 }
 
 /// The item after the numbers of its list, as in `1) "alice"` and `1) 1) "alice"`.
-fn without_numbers(line: &str) -> Option<&str> {
+fn strip_list_numbers(line: &str) -> Option<&str> {
     let after_one = |text: &'_ str| -> Option<usize> {
         let rest = text.trim_start().trim_start_matches(|c: char| c.is_ascii_digit());
         let has_digits = rest.len() < text.trim_start().len();
@@ -99,7 +109,7 @@ fn without_numbers(line: &str) -> Option<&str> {
 }
 
 /// Undoes the quotes and escapes of `redis-cli`.
-fn unquoted(line: u64, item: &str) -> Result<String, Fault> {
+fn unquote(line: u64, item: &str) -> Result<String, RowError> {
     let Some(item) = item.strip_prefix('"').and_then(|item| item.strip_suffix('"')) else {
         return Ok(item.to_owned());
     };
@@ -118,11 +128,11 @@ fn unquoted(line: u64, item: &str) -> Result<String, Fault> {
                 let mut digit = || char::from(rest.next().unwrap_or_default()).to_digit(16);
                 match (digit(), digit()) {
                     (Some(high), Some(low)) => u8::try_from(16 * high + low).unwrap_or_default(),
-                    _ => return stop(line, "an escape \\x in it is not complete"),
+                    _ => return fatal_error(line, "an escape \\x in it is not complete"),
                 }
             }
             Some(other) => other,
         });
     }
-    utf8(line, bytes)
+    decode_utf8(line, bytes)
 }

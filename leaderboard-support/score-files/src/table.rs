@@ -2,10 +2,10 @@
 
 use std::io::Read;
 
-use super::columns::{Chosen, Columns, Unclear, is_name, plain};
+use super::columns::{ColumnError, ColumnSelection, Columns, is_known_column, normalize_name};
 use super::number::{self, DecimalMark, NumberError};
-use super::text::{ITEM_BYTES_MAX, Text, utf8};
-use super::{BadRow, Fault, Format, Hints, Row, stop};
+use super::text::{ITEM_BYTES_MAX, TextReader, decode_utf8};
+use super::{BadRow, Format, Hints, Row, RowError, fatal_error};
 
 /// The columns of a file with bad rows.
 pub(crate) const BAD_ROWS_COLUMNS: [&str; 5] = ["line", "reason", "player", "score", "metadata"];
@@ -17,7 +17,7 @@ const LOOK_AT: usize = 50;
 pub(crate) const FORMULA: [char; 8] = ['=', '+', '-', '@', '＝', '＋', '－', '＠'];
 
 /// Whether a row with this name may have the sum of all others.
-pub(crate) fn is_total(name: &str) -> bool {
+pub(crate) fn is_total_label(name: &str) -> bool {
     let name = name.trim_end_matches(':').to_lowercase();
     ["total", "totals", "grand total", "sum", "summe", "gesamt", "somme", "suma"].contains(&&*name)
 }
@@ -50,10 +50,10 @@ struct Record {
 }
 
 impl Table {
-    /// Finds the columns by their names or numbers. `None` if they are not there.
-    pub(crate) fn with_header(head: &[u8], hints: &Hints) -> Result<Option<Self>, Fault> {
+    /// Finds the columns by their names or numbers. `NotFound` if they are not there.
+    pub(crate) fn with_header(head: &[u8], hints: &Hints) -> Result<Option<Self>, RowError> {
         let mut unclear = None;
-        for (separator, records) in candidates(head, hints) {
+        for (separator, records) in separator_candidates(head, hints) {
             // The most cells of a row above with something in them.
             let mut most = 1;
             for record in records.iter().filter(|record| !record.is_blank()) {
@@ -62,42 +62,47 @@ impl Table {
                 let none = Hints { decimal_mark: hints.decimal_mark, ..Hints::default() };
                 let hints = if names == BAD_ROWS_COLUMNS { &none } else { hints };
                 let filled = names.iter().filter(|name| !name.is_empty()).count();
-                let is_by_number = record.number(hints.player_column.as_ref()).is_some()
-                    && record.number(hints.score_column.as_ref()).is_some();
-                match Columns::named(&record.with_numbers(hints, filled > most), &Chosen::of(hints))
-                {
+                let is_by_number = record.column_by_number(hints.player_column.as_ref()).is_some()
+                    && record.column_by_number(hints.score_column.as_ref()).is_some();
+                match Columns::from_names(
+                    &record.column_names(hints, filled > most),
+                    &ColumnSelection::from_hints(hints),
+                ) {
                     // A title has nothing in the columns with these numbers.
                     Ok(columns) if is_by_number && !record.has_text(columns) => {}
                     Ok(columns) => {
                         // Numbers of columns fit any row, also the first one with a score.
                         let has_number = record.has_number(columns.score);
-                        let is_row = is_by_number && has_number && !is_name(names[columns.player]);
+                        let is_row =
+                            is_by_number && has_number && !is_known_column(names[columns.player]);
                         let header = if is_row { record.line - 1 } else { record.line };
                         let table = Self::new(separator, columns, header, hints);
                         let is_guess = (is_by_number || has_number)
                             && records.iter().any(|it| it.line <= header && !it.is_blank());
                         return Ok(Some(Self { is_guess, ..table }));
                     }
-                    Err(Unclear::Several(why)) => unclear = unclear.or(Some((record.line, why))),
-                    Err(Unclear::None) => {}
+                    Err(ColumnError::Ambiguous(why)) => {
+                        unclear = unclear.or(Some((record.line, why)))
+                    }
+                    Err(ColumnError::NotFound) => {}
                 }
                 most = most.max(filled);
             }
         }
-        unclear.map_or(Ok(None), |(line, why)| stop(line, why))
+        unclear.map_or(Ok(None), |(line, why)| fatal_error(line, why))
     }
 
-    /// Finds the columns by what is in them: a text and a number. `None` if the text is no table.
-    pub(crate) fn without_header(head: &[u8], hints: &Hints) -> Result<Option<Self>, Fault> {
-        for (separator, records) in candidates(head, hints) {
+    /// Finds the columns by what is in them: a text and a number. `NotFound` if the text is no table.
+    pub(crate) fn without_header(head: &[u8], hints: &Hints) -> Result<Option<Self>, RowError> {
+        for (separator, records) in separator_candidates(head, hints) {
             if let Some(columns) = columns_by_content(&records)? {
-                let header = u64::from(told_separator(head).is_some());
+                let header = u64::from(declared_separator(head).is_some());
                 let mut rows = records
                     .iter()
                     .filter(|it| it.line > header && !it.is_blank() && it.cells.len() > 1);
                 let above = rows.clone().take_while(|row| !row.has_number(columns.score)).last();
                 if let Some(first) = above.or_else(|| rows.next()) {
-                    check_choice(first, columns, hints)?;
+                    check_selected_columns(first, columns, hints)?;
                 }
                 return Ok(Some(Self::new(separator, columns, header, hints)));
             }
@@ -116,7 +121,10 @@ impl Table {
     }
 
     /// The next row.
-    pub(crate) fn next<R: Read>(&mut self, text: &mut Text<R>) -> Result<Option<Row>, Fault> {
+    pub(crate) fn next_row<R: Read>(
+        &mut self,
+        text: &mut TextReader<R>,
+    ) -> Result<Option<Row>, RowError> {
         let record = loop {
             let Some(record) = next_record(text, self.separator)? else { return Ok(None) };
             if record.line > self.header && !record.is_blank() {
@@ -127,12 +135,12 @@ impl Table {
         let name = text_at(self.columns.player).unwrap_or_default();
         let row = BadRow {
             line: record.line,
-            player: as_typed(&name),
+            player: unescape_formula(&name),
             score: text_at(self.columns.score).unwrap_or_default(),
             metadata: self.columns.metadata.and_then(text_at).filter(|text| !text.is_empty()),
             why: String::new(),
         };
-        let mut score = number::parse(&as_typed(&row.score), self.decimal_mark);
+        let mut score = number::parse(&unescape_formula(&row.score), self.decimal_mark);
         // A comma that separates cells is not a decimal mark.
         if score == Err(NumberError::Ambiguous) && self.separator == b',' && row.score.contains(',')
         {
@@ -140,37 +148,37 @@ impl Table {
         }
         if let Ok(score) = score {
             let is_sum = self.rows > 1 && self.sum == i128::from(score.get());
-            if is_sum && is_total(&name) && !record.cells[self.columns.player].is_quoted {
-                return row.bad("it is the total of the rows above; if it is a player, put quotes around the name");
+            if is_sum && is_total_label(&name) && !record.cells[self.columns.player].is_quoted {
+                return row.reject("it is the total of the rows above; if it is a player, put quotes around the name");
             }
             self.rows += 1;
             self.sum += i128::from(score.get());
         }
-        row.with_score(score)
+        row.validate(score)
     }
 }
 
 /// The name that was meant by a cell: without the quote that keeps a spreadsheet from taking it for
 /// a formula, or the formula that keeps the zeros of `007`.
-fn as_typed(cell: &str) -> String {
+fn unescape_formula(cell: &str) -> String {
     let formula = cell.strip_prefix("=\"").and_then(|text| text.strip_suffix('"'));
     if let Some(text) = formula {
         return text.replace("\"\"", "\"");
     }
     match cell.strip_prefix('\'') {
-        Some(text) if is_like_a_formula(text) => text.to_owned(),
+        Some(text) if needs_formula_escape(text) => text.to_owned(),
         _ => cell.to_owned(),
     }
 }
 
 /// Whether a cell needs a quote before it to stay text, or has one that would be taken off.
-pub(crate) fn is_like_a_formula(text: &str) -> bool {
+pub(crate) fn needs_formula_escape(text: &str) -> bool {
     text.trim_start_matches('\'').starts_with(FORMULA)
 }
 
 /// The first records for each separator that the file may have.
-fn candidates(head: &[u8], hints: &Hints) -> Vec<(u8, Vec<Record>)> {
-    let separators = match told_separator(head) {
+fn separator_candidates(head: &[u8], hints: &Hints) -> Vec<(u8, Vec<Record>)> {
+    let separators = match declared_separator(head) {
         Some(separator) => vec![separator],
         None if hints.format == Some(Format::Tsv) => vec![b'\t'],
         None => vec![b',', b';', b'\t', b'|'],
@@ -185,14 +193,14 @@ fn candidates(head: &[u8], hints: &Hints) -> Vec<(u8, Vec<Record>)> {
 }
 
 /// The separator in a first line `sep=;`, which Excel writes and reads.
-fn told_separator(head: &[u8]) -> Option<u8> {
+fn declared_separator(head: &[u8]) -> Option<u8> {
     let (begin, rest) = head.split_at_checked(4)?;
     let separator = rest.first().filter(|byte| b",;\t|: ".contains(byte));
     separator.filter(|_| begin.eq_ignore_ascii_case(b"sep=")).copied()
 }
 
 /// The columns of a table without a header: one with texts, and one with numbers.
-fn columns_by_content(records: &[Record]) -> Result<Option<Columns>, Fault> {
+fn columns_by_content(records: &[Record]) -> Result<Option<Columns>, RowError> {
     let Some(first) = records.iter().find(|record| record.cells.len() > 1) else {
         return Ok(None);
     };
@@ -206,7 +214,7 @@ fn columns_by_content(records: &[Record]) -> Result<Option<Columns>, Fault> {
     match (&*texts, &*numbers) {
         (&[player], &[score]) => Ok(Some(Columns { player, score, metadata: None })),
         (_, []) => Ok(None),
-        _ => stop(
+        _ => fatal_error(
             first.line,
             format!("the columns with the player and the score are not found: {CHOOSE}"),
         ),
@@ -216,19 +224,21 @@ fn columns_by_content(records: &[Record]) -> Result<Option<Columns>, Fault> {
 const CHOOSE: &str = "choose them by name or number, as in --player-column 1 --score-column 2";
 
 /// Refuses columns that were found by what is in them, if the user has chosen others.
-fn check_choice(first: &Record, columns: Columns, hints: &Hints) -> Result<(), Fault> {
+fn check_selected_columns(first: &Record, columns: Columns, hints: &Hints) -> Result<(), RowError> {
     let is_header = !first.has_number(columns.score);
     let choices = [(&hints.player_column, columns.player), (&hints.score_column, columns.score)];
     for (wanted, at) in choices {
         let Some(wanted) = wanted else { continue };
-        let has_name = || first.cells.get(at).is_some_and(|it| plain(&it.text) == plain(wanted));
+        let has_name = || {
+            first.cells.get(at).is_some_and(|it| normalize_name(&it.text) == normalize_name(wanted))
+        };
         let is_it = match wanted.parse::<usize>() {
             Ok(number) => number == at + 1,
             // Without a header, no name can be wrong.
             Err(_) => !is_header || has_name(),
         };
         if !is_it {
-            return stop(first.line, format!("there is no column {wanted:?}: {CHOOSE}"));
+            return fatal_error(first.line, format!("there is no column {wanted:?}: {CHOOSE}"));
         }
     }
     Ok(())
@@ -246,22 +256,25 @@ impl Record {
         [columns.player, columns.score].iter().all(|at| !self.cells[*at].text.is_empty())
     }
 
-    /// The column that was chosen by its number, from 0; `None` if it was not, or there are fewer.
-    fn number(&self, chosen: Option<&String>) -> Option<usize> {
+    /// The column that was chosen by its number, from 0; `NotFound` if it was not, or there are fewer.
+    fn column_by_number(&self, chosen: Option<&String>) -> Option<usize> {
         let number = chosen?.parse::<usize>().ok()?.checked_sub(1)?;
         (number < self.cells.len()).then_some(number)
     }
 
     /// The cells, as names of columns. A column that was chosen by its number is called like that; other cells
     /// are not, but a header may have numbers as names, such as years.
-    fn with_numbers(&self, hints: &Hints, may_be_header: bool) -> Vec<String> {
+    fn column_names(&self, hints: &Hints, may_be_header: bool) -> Vec<String> {
         let mut names: Vec<String> = self.cells.iter().map(|cell| cell.text.clone()).collect();
         for chosen in [&hints.player_column, &hints.score_column].into_iter().flatten() {
-            let number = self.number(Some(chosen));
+            let number = self.column_by_number(Some(chosen));
             let is_year = may_be_header && chosen.len() == 4;
             if number.is_some() || chosen.parse::<usize>().is_ok() && !is_year {
-                let chosen = plain(chosen);
-                names.iter_mut().filter(|name| plain(name) == chosen).for_each(String::clear);
+                let chosen = normalize_name(chosen);
+                names
+                    .iter_mut()
+                    .filter(|name| normalize_name(name) == chosen)
+                    .for_each(String::clear);
             }
             if let Some(number) = number {
                 names[number].clone_from(chosen);
@@ -277,14 +290,17 @@ impl Record {
 }
 
 fn first_records(head: &[u8], separator: u8) -> Vec<Record> {
-    let Ok(mut text) = Text::open(head, Some("utf-8")) else { return Vec::new() };
+    let Ok(mut text) = TextReader::open(head, Some("utf-8")) else { return Vec::new() };
     // The last record may be cut off, and what cannot be read is told later.
     std::iter::from_fn(|| next_record(&mut text, separator).ok()?).take(LOOK_AT).collect()
 }
 
 /// Reads the cells of a record, which may have line breaks in quotes.
-fn next_record<R: Read>(text: &mut Text<R>, separator: u8) -> Result<Option<Record>, Fault> {
-    let line = text.line();
+fn next_record<R: Read>(
+    text: &mut TextReader<R>,
+    separator: u8,
+) -> Result<Option<Record>, RowError> {
+    let line = text.line_number();
     if text.peek()?.is_none() {
         return Ok(None);
     }
@@ -301,7 +317,7 @@ fn next_record<R: Read>(text: &mut Text<R>, separator: u8) -> Result<Option<Reco
         if left == 0 || next.is_none() && is_open {
             let why =
                 if is_open { "a quotation mark in it is not closed" } else { "it is too long" };
-            return stop(line, why);
+            return fatal_error(line, why);
         }
         match next {
             Some(b'"') if is_open => match text.peek()? {
@@ -320,7 +336,8 @@ fn next_record<R: Read>(text: &mut Text<R>, separator: u8) -> Result<Option<Reco
             end => {
                 // The closing quote may be between the bytes of a character.
                 let after = if is_quoted { bytes.split_off(closed) } else { Vec::new() };
-                let (cell, after) = (utf8(line, std::mem::take(&mut bytes))?, utf8(line, after)?);
+                let (cell, after) =
+                    (decode_utf8(line, std::mem::take(&mut bytes))?, decode_utf8(line, after)?);
                 // Spaces count in quotes only.
                 let cell = match is_quoted {
                     true => cell + after.trim_end(),

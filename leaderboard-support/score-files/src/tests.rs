@@ -26,63 +26,63 @@ fn read(file: impl AsRef<[u8]>) -> (Vec<(String, i64)>, Vec<String>) {
 }
 
 /// The rows of every file here.
-fn expected() -> Vec<(String, i64)> {
+fn expected_rows() -> Vec<(String, i64)> {
     [("alice", 12_500_000), ("zoë", -3), ("Smith, J", 42)]
         .map(|(name, n)| (name.to_owned(), n))
         .into()
 }
 
 #[track_caller]
-fn says_the_same(file: impl AsRef<[u8]>) {
-    assert_eq!(read(file), (expected(), vec![]));
+fn assert_expected_rows(file: impl AsRef<[u8]>) {
+    assert_eq!(read(file), (expected_rows(), vec![]));
 }
 
 const PLAIN: &str = "player,score\nalice,12500000\nzoë,-3\n\"Smith, J\",42\n";
 
 #[test]
-fn tables_are_read_however_they_were_saved() {
-    says_the_same(PLAIN);
-    says_the_same(PLAIN.replace('\n', "\r\n"));
-    says_the_same(PLAIN.replace('\n', "\r"));
-    says_the_same(PLAIN.trim_end());
-    says_the_same(format!("\u{feff}{PLAIN}"));
-    says_the_same(PLAIN.replace('\n', "\n\n , \n"));
-    says_the_same(format!("Best players,\nas of Monday,\n\n{PLAIN}"));
-    says_the_same(PLAIN.replace("player,score", "Name , POINTS "));
-    says_the_same(PLAIN.replace("12500000", "1.25E7"));
-    says_the_same(PLAIN.replace("12500000", "\"12,500,000\""));
-    says_the_same(PLAIN.replace("12500000", " 12500000.00 "));
-    says_the_same(PLAIN.replace("alice,", "=\"alice\","));
-    says_the_same(
+fn tables_parse_in_all_spreadsheet_dialects() {
+    assert_expected_rows(PLAIN);
+    assert_expected_rows(PLAIN.replace('\n', "\r\n"));
+    assert_expected_rows(PLAIN.replace('\n', "\r"));
+    assert_expected_rows(PLAIN.trim_end());
+    assert_expected_rows(format!("\u{feff}{PLAIN}"));
+    assert_expected_rows(PLAIN.replace('\n', "\n\n , \n"));
+    assert_expected_rows(format!("Best players,\nas of Monday,\n\n{PLAIN}"));
+    assert_expected_rows(PLAIN.replace("player,score", "Name , POINTS "));
+    assert_expected_rows(PLAIN.replace("12500000", "1.25E7"));
+    assert_expected_rows(PLAIN.replace("12500000", "\"12,500,000\""));
+    assert_expected_rows(PLAIN.replace("12500000", " 12500000.00 "));
+    assert_expected_rows(PLAIN.replace("alice,", "=\"alice\","));
+    assert_expected_rows(
         "sep=;\nrank;Points;Name\n1;12.500.000;alice\n2;\u{2212}3;zoë\n3;42,0;Smith, J\n",
     );
-    says_the_same(
+    assert_expected_rows(
         "\"Player\"\t\"Score\"\t\"Country\"\nalice\t12 500 000\tfr\nzoë\t-3\t\nSmith, J\t42\t\n",
     );
-    says_the_same(
+    assert_expected_rows(
         "| player | score |\n|:---|---:|\n| alice | 12500000 |\n| zoë | -3 |\n| Smith, J | 42 |\n",
     );
-    says_the_same("alice;12500000\nzoë;-3\nSmith, J;42\n");
-    says_the_same("alice;12500000,0\nzoë;-3,0\n\"Smith, J\";42,0\n");
-    says_the_same("```csv\nplayer,score\nalice,12500000\nzoë,-3\n\"Smith, J\", 42\n```\n");
+    assert_expected_rows("alice;12500000\nzoë;-3\nSmith, J;42\n");
+    assert_expected_rows("alice;12500000,0\nzoë;-3,0\n\"Smith, J\";42,0\n");
+    assert_expected_rows("```csv\nplayer,score\nalice,12500000\nzoë,-3\n\"Smith, J\", 42\n```\n");
 }
 
 #[test]
-fn encodings_are_recognised_or_asked_for() {
+fn encoding_is_detected_or_must_be_specified() {
     let utf16 = |text: &str, swap: bool| -> Vec<u8> {
         let bytes = |unit: u16| if swap { unit.to_be_bytes() } else { unit.to_le_bytes() };
         text.encode_utf16().flat_map(bytes).collect()
     };
     for swap in [false, true] {
-        says_the_same(utf16(&format!("\u{feff}{PLAIN}"), swap));
-        says_the_same(utf16(PLAIN, swap));
+        assert_expected_rows(utf16(&format!("\u{feff}{PLAIN}"), swap));
+        assert_expected_rows(utf16(PLAIN, swap));
     }
     let latin: Vec<u8> = PLAIN.chars().map(|c| u8::try_from(u32::from(c)).unwrap()).collect();
     let (rows, faults) = read(&latin);
     assert_eq!((rows.len(), faults.len()), (1, 1));
     assert!(faults[0].starts_with("line 3: it is not UTF-8: ") && faults[0].contains("--encoding"));
     let hints = || Hints { encoding: Some("windows-1252".to_owned()), ..Hints::default() };
-    assert_eq!(read_with(&latin, hints()), (expected(), vec![]));
+    assert_eq!(read_with(&latin, hints()), (expected_rows(), vec![]));
     // The closing quote is between the two bytes of an é.
     let (rows, faults) = read(b"player,score\n\"\xc3\"\xa9,1\n");
     assert_eq!((rows.len(), faults.len()), (0, 1));
@@ -97,24 +97,24 @@ fn encodings_are_recognised_or_asked_for() {
 }
 
 #[test]
-fn json_is_read_in_every_arrangement() {
+fn json_parses_in_every_layout() {
     let rows = [
         r#"{"player":"alice","score":12500000,"metadata":{"car":"[red"}}"#,
         r#"{ "Points": "-3", "Name": "zo\u00eb" }"#,
         r#"{"score":4.2e1,"id":7,"player":"Smith, J"}"#,
     ];
-    says_the_same(rows.join("\n"));
-    says_the_same(rows.join("\r\n\r\n"));
-    says_the_same(format!("```json\n{},\n```\n", rows.join(",\n")));
-    says_the_same(format!("// of Monday\n{}\n", rows.join("\n")));
-    says_the_same(format!("# of Monday\n[{}]", rows.join(",")));
-    says_the_same(format!("[\n  {}\n]\n", rows.join(",\n  ")));
-    says_the_same(format!("{{\"a[\":[1],\"rows\":[{}],\"next\":null}}", rows.join(",")));
-    says_the_same(format!("{{\n  \"scores\": [\n{}\n]\n}}", rows.join(",\n")));
-    says_the_same(rows.join("\n").replace(",\"", ",\n\""));
-    says_the_same(r#"[["alice","12500000"],["zoë",-3],["Smith, J",42]]"#);
+    assert_expected_rows(rows.join("\n"));
+    assert_expected_rows(rows.join("\r\n\r\n"));
+    assert_expected_rows(format!("```json\n{},\n```\n", rows.join(",\n")));
+    assert_expected_rows(format!("// of Monday\n{}\n", rows.join("\n")));
+    assert_expected_rows(format!("# of Monday\n[{}]", rows.join(",")));
+    assert_expected_rows(format!("[\n  {}\n]\n", rows.join(",\n  ")));
+    assert_expected_rows(format!("{{\"a[\":[1],\"rows\":[{}],\"next\":null}}", rows.join(",")));
+    assert_expected_rows(format!("{{\n  \"scores\": [\n{}\n]\n}}", rows.join(",\n")));
+    assert_expected_rows(rows.join("\n").replace(",\"", ",\n\""));
+    assert_expected_rows(r#"[["alice","12500000"],["zoë",-3],["Smith, J",42]]"#);
     let (good, faults) = read(format!("{}\n{{\"player\":\n{}\n", rows[0], rows[1]));
-    assert_eq!(good, expected()[..2]);
+    assert_eq!(good, expected_rows()[..2]);
     assert!(
         faults.len() == 1 && faults[0].starts_with("line 2: it is not a JSON object"),
         "{faults:?}"
@@ -122,26 +122,29 @@ fn json_is_read_in_every_arrangement() {
     assert_eq!(read("[]").0, []);
     let pages =
         |first: &str, second: &str| format!("{}{first}{}{second}", rows[0], rows[1..].join(","));
-    says_the_same(format!("[{}]", pages("]\n\n[", "]\n")));
-    says_the_same(format!(
+    assert_expected_rows(format!("[{}]", pages("]\n\n[", "]\n")));
+    assert_expected_rows(format!(
         "{{\"rows\":[{}",
         pages("],\"next\":\"a]\\\"\"}\n{\"rows\":[", "],\"x\":[1]}")
     ));
-    says_the_same(format!("{{\"rows\":[{}]}}\n{{\"rows\":[],\"next\":null}}", rows.join(",")));
-    says_the_same("[\"alice\",12500000]\n[\"zoë\",-3]\n[\"Smith, J\",42]");
+    assert_expected_rows(format!(
+        "{{\"rows\":[{}]}}\n{{\"rows\":[],\"next\":null}}",
+        rows.join(",")
+    ));
+    assert_expected_rows("[\"alice\",12500000]\n[\"zoë\",-3]\n[\"Smith, J\",42]");
     let (good, faults) = read(format!("[{}]\n{}", rows[0], rows[1]));
     assert!(good.len() == 1 && faults[0].contains("outside of the list"), "{faults:?}");
 }
 
 #[test]
-fn redis_is_read_from_a_pipe_and_from_a_terminal() {
-    says_the_same("alice\n12500000\nzoë\n-3\nSmith, J\n42\n");
-    says_the_same("alice \r12500000 \rzoë\r-3\rSmith, J\r42\r");
-    says_the_same("alice\n1.25e+07\nzoë\n-3\nSmith, J\n42");
-    says_the_same(
+fn redis_output_parses_in_pipe_and_terminal_form() {
+    assert_expected_rows("alice\n12500000\nzoë\n-3\nSmith, J\n42\n");
+    assert_expected_rows("alice \r12500000 \rzoë\r-3\rSmith, J\r42\r");
+    assert_expected_rows("alice\n1.25e+07\nzoë\n-3\nSmith, J\n42");
+    assert_expected_rows(
         "1) \"alice\"\n2) \"12500000\"\n3) \"zo\\xc3\\xab\"\n4) \"-3\"\n5) \"Smith, J\"\n6) \"42\"\n",
     );
-    says_the_same(
+    assert_expected_rows(
         "127.0.0.1:6379> zrange k 0 -1 withscores\n1) 1) \"alice\"\n   2) (double) 12500000\n\
          2) 1) \"zo\\xc3\\xab\"\n   2) (double) -3\n3) 1) \"Smith, J\"\n   2) (double) 42\n",
     );
@@ -159,7 +162,7 @@ fn redis_is_read_from_a_pipe_and_from_a_terminal() {
 }
 
 #[test]
-fn only_bad_rows_are_left_out() {
+fn bad_rows_are_skipped_and_reported_by_line() {
     let file = "player,score\nalice,10\n,5\nbob,\nbob,many\nbob,1.5\n\"a\nb\",1\nbob,7\nTotal,23\n";
     let (rows, faults) = read(file);
     assert_eq!(rows, [("alice".to_owned(), 10), ("bob".to_owned(), 7)]);
@@ -168,7 +171,7 @@ fn only_bad_rows_are_left_out() {
 }
 
 #[test]
-fn what_is_ambiguous_is_asked() {
+fn ambiguous_file_is_rejected_with_hint() {
     for (file, line, option) in [
         ("player;score\na;1.234\nb;1\n", "line 2: ", "--decimal-mark"),
         ("user,name,score\na,b,1\n", "line 1: ", "--player-column 1"),
@@ -196,7 +199,7 @@ fn what_is_ambiguous_is_asked() {
 }
 
 #[test]
-fn numbers_of_columns_are_not_looked_for_in_the_rows() {
+fn column_numbers_are_not_matched_against_data_rows() {
     let rows = [("a".to_owned(), 12), ("b".to_owned(), 3)];
     for (file, player, score) in [
         ("a,12,1\nb,3,2\n", "1", "2"),
@@ -228,7 +231,7 @@ fn numbers_of_columns_are_not_looked_for_in_the_rows() {
 
 /// Another column with numbers must not take the place of the one that was asked for.
 #[test]
-fn a_chosen_column_that_is_missing_is_told() {
+fn missing_selected_column_is_reported() {
     let read = |file: &str, player: Option<&str>, score: Option<&str>| {
         let [player_column, score_column] = [player, score].map(|it| it.map(str::to_owned));
         read_with(file, Hints { player_column, score_column, ..Hints::default() })
@@ -257,7 +260,7 @@ fn a_chosen_column_that_is_missing_is_told() {
 }
 
 #[test]
-fn metadata_with_a_list_is_not_taken_for_the_rows() {
+fn metadata_array_is_not_mistaken_for_rows() {
     for metadata in [r#"[{"lap":1}]"#, r#"[["red",3]]"#] {
         for gap in ["", "\n"] {
             let row = format!(r#"{{"player":"a",{gap}"score":1,"metadata": {metadata}}}"#);
@@ -268,7 +271,7 @@ fn metadata_with_a_list_is_not_taken_for_the_rows() {
 
 /// With quadratic time, each of these files takes minutes.
 #[test]
-fn reading_hostile_files_takes_linear_time() {
+fn pathological_files_parse_in_linear_time() {
     let line = format!("{}x{},1\n", " ".repeat(30_000), "\"".repeat(30_000));
     assert_eq!(read(format!("player,score\n{}", line.repeat(17))).1.len(), 17);
     let commas = format!("{}x\n", ",".repeat(60_000));
@@ -282,7 +285,7 @@ fn reading_hostile_files_takes_linear_time() {
 proptest! {
     /// Names of players survive an export and an import, whatever is in them.
     #[test]
-    fn exported_rows_come_back(
+    fn exported_rows_round_trip(
         rows in prop::collection::vec(
             (
                 "[-=+@'\"a ,;|\t1eë＝]{1,6}|total|Sum|player|\\PC{1,9}",
@@ -301,13 +304,13 @@ proptest! {
             let mut writer = Writer::new(format, true, &mut file);
             for (player, score, metadata) in &rows {
                 let score = Score::new(*score).unwrap();
-                writer.row(player, score, metadata.as_deref(), &mut file);
+                writer.write_row(player, score, metadata.as_deref(), &mut file);
             }
-            writer.end(&mut file);
+            writer.finish(&mut file);
             if file.is_empty() {
                 continue;
             }
-            let read: Result<Vec<Row>, Fault> = Reader::open(&file[..], Hints::default()).unwrap().collect();
+            let read: Result<Vec<Row>, RowError> = Reader::open(&file[..], Hints::default()).unwrap().collect();
             let read = read.map_err(|fault| TestCaseError::fail(format!("{fault}")))?;
             let read: Vec<_> =
                 read.into_iter().map(|row| (row.player, row.score.get(), row.metadata)).collect();
@@ -317,7 +320,7 @@ proptest! {
 
     /// No file makes it panic.
     #[test]
-    fn any_bytes_are_read_or_refused(bytes in "[\\[\\]{}\",;\n\r\\\\a1.:)| \u{feff}é]{0,80}", cut in 0_usize..80) {
+    fn reader_never_panics_on_arbitrary_bytes(bytes in "[\\[\\]{}\",;\n\r\\\\a1.:)| \u{feff}é]{0,80}", cut in 0_usize..80) {
         let bytes = bytes.as_bytes();
         let _ = read(&bytes[..cut.min(bytes.len())]);
     }

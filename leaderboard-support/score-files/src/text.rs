@@ -4,7 +4,7 @@ use std::io::{self, Read};
 
 use encoding_rs::{CoderResult, Decoder, Encoding, UTF_8, UTF_16BE, UTF_16LE};
 
-use super::{Fault, stop};
+use super::{RowError, fatal_error};
 
 /// How much of the text is looked at to find out the format.
 const HEAD_BYTES: usize = 64 << 10;
@@ -13,7 +13,7 @@ pub(crate) const ITEM_BYTES_MAX: usize = 64 << 10;
 const PIECE_BYTES: usize = 16 << 10;
 
 /// A text that is read piece by piece.
-pub(crate) struct Text<R> {
+pub(crate) struct TextReader<R> {
     from: R,
     /// `None` for UTF-8, whose errors belong to a line and are found there.
     decoder: Option<Decoder>,
@@ -25,9 +25,9 @@ pub(crate) struct Text<R> {
     line: u64,
 }
 
-impl<R: Read> Text<R> {
+impl<R: Read> TextReader<R> {
     /// Opens a file. Without `encoding`, its first bytes decide.
-    pub(crate) fn open(mut from: R, encoding: Option<&str>) -> Result<Self, Fault> {
+    pub(crate) fn open(mut from: R, encoding: Option<&str>) -> Result<Self, RowError> {
         let mut first = [0; 4];
         let mut read = 0;
         while read < first.len() {
@@ -39,13 +39,13 @@ impl<R: Read> Text<R> {
             }
         }
         let first = &first[..read];
-        refuse_other_files(first)?;
+        reject_binary_files(first)?;
         let (encoding, mark) = match (Encoding::for_bom(first), encoding) {
             (Some(found), _) => found,
             (None, Some(name)) => match Encoding::for_label(name.trim().as_bytes()) {
                 Some(encoding) => (encoding, 0),
                 None => {
-                    return stop(
+                    return fatal_error(
                         1,
                         format!("{name:?} is not the name of an encoding, such as windows-1252"),
                     );
@@ -59,21 +59,21 @@ impl<R: Read> Text<R> {
         };
         let decoder = (encoding != UTF_8).then(|| encoding.new_decoder_without_bom_handling());
         let mut text = Self { from, decoder, ready: Vec::new(), at: 0, is_over: false, line: 1 };
-        text.take_in(&first[mark..], false);
-        while text.rest().len() < HEAD_BYTES && text.read_more()? {}
+        text.decode_chunk(&first[mark..], false);
+        while text.buffered().len() < HEAD_BYTES && text.read_more()? {}
         Ok(text)
     }
 
     /// The beginning of what has not been taken.
-    pub(crate) fn rest(&self) -> &[u8] {
+    pub(crate) fn buffered(&self) -> &[u8] {
         &self.ready[self.at..]
     }
 
-    pub(crate) const fn line(&self) -> u64 {
+    pub(crate) const fn line_number(&self) -> u64 {
         self.line
     }
 
-    fn take_in(&mut self, bytes: &[u8], is_last: bool) {
+    fn decode_chunk(&mut self, bytes: &[u8], is_last: bool) {
         self.ready.drain(..self.at);
         self.at = 0;
         let Some(decoder) = &mut self.decoder else {
@@ -102,7 +102,7 @@ impl<R: Read> Text<R> {
             }
         };
         self.is_over = read == 0;
-        self.take_in(&piece[..read], self.is_over);
+        self.decode_chunk(&piece[..read], self.is_over);
         Ok(!self.is_over)
     }
 
@@ -129,7 +129,7 @@ impl<R: Read> Text<R> {
     }
 
     /// Takes the next line, without its end, and its number.
-    pub(crate) fn next_line(&mut self) -> Result<Option<(u64, String)>, Fault> {
+    pub(crate) fn next_line(&mut self) -> Result<Option<(u64, String)>, RowError> {
         let line = self.line;
         let mut bytes = Vec::new();
         if self.peek()?.is_none() {
@@ -140,22 +140,25 @@ impl<R: Read> Text<R> {
                 _ if self.line > line => break,
                 b'\r' if self.peek()? == Some(b'\n') => {}
                 _ if bytes.len() < ITEM_BYTES_MAX => bytes.push(byte),
-                _ => return stop(line, format!("it has more than {ITEM_BYTES_MAX} bytes")),
+                _ => return fatal_error(line, format!("it has more than {ITEM_BYTES_MAX} bytes")),
             }
         }
-        utf8(line, bytes).map(|text| Some((line, text)))
+        decode_utf8(line, bytes).map(|text| Some((line, text)))
     }
 }
 
 /// The bytes as text.
-pub(crate) fn utf8(line: u64, bytes: Vec<u8>) -> Result<String, Fault> {
+pub(crate) fn decode_utf8(line: u64, bytes: Vec<u8>) -> Result<String, RowError> {
     String::from_utf8(bytes).or_else(|_| {
-        stop(line, "it is not UTF-8: name the encoding of the file, as in --encoding windows-1252")
+        fatal_error(
+            line,
+            "it is not UTF-8: name the encoding of the file, as in --encoding windows-1252",
+        )
     })
 }
 
 /// Refuses files that are no text, by their first bytes.
-fn refuse_other_files(first: &[u8]) -> Result<(), Fault> {
+fn reject_binary_files(first: &[u8]) -> Result<(), RowError> {
     let what = match first {
         [b'P', b'K', 3, 4] => "an Excel workbook or a zip file: save it as CSV, or unpack it",
         [0xd0, 0xcf, 0x11, 0xe0] => "an old Excel workbook: save it as CSV",
@@ -165,5 +168,5 @@ fn refuse_other_files(first: &[u8]) -> Result<(), Fault> {
         }
         _ => return Ok(()),
     };
-    stop(1, format!("the file is {what}"))
+    fatal_error(1, format!("the file is {what}"))
 }

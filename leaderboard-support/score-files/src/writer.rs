@@ -5,7 +5,7 @@ use std::io::Write as _;
 use leaderboard_app_state::types::Score;
 use serde_json::json;
 
-use super::table::{BAD_ROWS_COLUMNS, is_like_a_formula, is_total};
+use super::table::{BAD_ROWS_COLUMNS, is_total_label, needs_formula_escape};
 use super::{BadRow, Format};
 
 /// Writes the rows of one file into buffers.
@@ -32,7 +32,13 @@ impl Writer {
         Self { format, has_metadata, rows: 0 }
     }
 
-    pub fn row(&mut self, player: &str, score: Score, metadata: Option<&str>, to: &mut Vec<u8>) {
+    pub fn write_row(
+        &mut self,
+        player: &str,
+        score: Score,
+        metadata: Option<&str>,
+        to: &mut Vec<u8>,
+    ) {
         match self.format {
             Format::Csv | Format::Tsv | Format::Redis => {
                 let separator = separator(self.format);
@@ -64,7 +70,7 @@ impl Writer {
     }
 
     /// Ends the file.
-    pub fn end(self, to: &mut Vec<u8>) {
+    pub fn finish(self, to: &mut Vec<u8>) {
         if self.format == Format::Json {
             to.extend_from_slice(b"\n]\n");
         }
@@ -79,7 +85,7 @@ pub fn bad_rows_header() -> String {
 
 impl BadRow {
     /// The row for a file that can be corrected and imported.
-    pub fn put(&self, to: &mut Vec<u8>) {
+    pub fn write_csv(&self, to: &mut Vec<u8>) {
         to.extend_from_slice(format!("{},", self.line).as_bytes());
         put_cell(&self.why, ",", to);
         to.push(b',');
@@ -103,11 +109,11 @@ const fn separator(format: Format) -> &'static str {
 fn put_name(name: &str, separator: &str, to: &mut Vec<u8>) {
     let quoted;
     let mut name = name;
-    if is_like_a_formula(name) {
+    if needs_formula_escape(name) {
         quoted = format!("'{name}");
         name = &quoted;
     }
-    if is_total(name) {
+    if is_total_label(name) {
         to.extend_from_slice(format!("\"{name}\"").as_bytes());
     } else {
         put_cell(name, separator, to);

@@ -16,7 +16,7 @@ use hyper_util::client::legacy;
 use leaderboard_app_http::address::{NodeAddress, NodeAddressError};
 use leaderboard_app_http::connector::Connector;
 use leaderboard_app_http::pool::Pool;
-use leaderboard_app_http::protection::{Authorities, bearer};
+use leaderboard_app_http::protection::{Authorities, bearer_header};
 use request_error::RequestError;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -51,7 +51,7 @@ impl FromStr for ApiKey {
     type Err = &'static str;
 
     fn from_str(key: &str) -> Result<Self, &'static str> {
-        bearer(key).map(Self)
+        bearer_header(key).map(Self)
     }
 }
 
@@ -65,18 +65,18 @@ impl Client {
     ) -> Self {
         let connector = Connector::new(CONNECT_TIMEOUT, authorities);
         // A new connection for each request, because an idle one might be closed in the meantime.
-        let http = connections(&connector, 0);
+        let http = build_pool(&connector, 0);
         Self { http, connector, endpoints, timeout, guessing, key }
     }
 
     /// The same client, but it keeps up to `count` connections to each address.
-    pub(crate) fn keeping(&self, count: usize) -> Self {
-        Self { http: connections(&self.connector, count), ..self.clone() }
+    pub(crate) fn with_pool_size(&self, count: usize) -> Self {
+        Self { http: build_pool(&self.connector, count), ..self.clone() }
     }
 
     /// Sends one request to one address. With an idempotency key, it can be sent again, and takes
     /// effect once.
-    pub(crate) async fn ask_at(
+    pub(crate) async fn request_json(
         &self,
         endpoint: &str,
         method: &Method,
@@ -86,12 +86,12 @@ impl Client {
         limit: Duration,
     ) -> Result<Value, RequestError> {
         let body = body.map(|body| body.to_string().into());
-        let said = self.ask_with(endpoint, method, path, body, key, limit).await?;
-        parsed(&said)
+        let said = self.request_raw(endpoint, method, path, body, key, limit).await?;
+        parse_response(&said)
     }
 
     /// The same, with JSON as text in both directions, because parsing a long one takes time.
-    pub(crate) async fn ask_with(
+    pub(crate) async fn request_raw(
         &self,
         endpoint: &str,
         method: &Method,
@@ -101,7 +101,7 @@ impl Client {
         limit: Duration,
     ) -> Result<Bytes, RequestError> {
         let mut request =
-            Request::builder().method(method).header("request-timeout", millis(limit));
+            Request::builder().method(method).header("request-timeout", timeout_header(limit));
         if let Some(key) = key {
             request = request.header("idempotency-key", key);
         }
@@ -109,18 +109,21 @@ impl Client {
             request = request.header(CONTENT_TYPE, "application/json");
         }
         let body = body.unwrap_or_default();
-        within(limit, async { read(self.send(endpoint, path, request, body).await?).await }).await
+        with_timeout(limit, async {
+            read_response(self.send(endpoint, path, request, body).await?).await
+        })
+        .await
     }
 
     /// Sends a request whose answer may be long or endless.
-    pub(crate) async fn open(
+    pub(crate) async fn open_stream(
         &self,
         endpoint: &str,
         path: &str,
         last_event_id: Option<&str>,
         limit: Duration,
     ) -> Result<Incoming, RequestError> {
-        let mut request = Request::builder().header("request-timeout", millis(limit));
+        let mut request = Request::builder().header("request-timeout", timeout_header(limit));
         if let Some(id) = last_event_id {
             request = request.header("last-event-id", id);
         }
@@ -129,10 +132,10 @@ impl Client {
             if answer.status() == StatusCode::OK {
                 return Ok(answer.into_body());
             }
-            let said: Value = parsed(&read(answer).await?)?;
+            let said: Value = parse_response(&read_response(answer).await?)?;
             Err(RequestError::Broken(format!("it sent something else: {said}")))
         };
-        within(limit, opening).await
+        with_timeout(limit, opening).await
     }
 
     async fn send(
@@ -148,30 +151,31 @@ impl Client {
         let request = request.uri(uri(endpoint, path)?).body(Full::new(body));
         let request = request.map_err(|error| RequestError::NotSent(error.to_string()))?;
         self.http.request(request).await.map_err(|error| {
-            let why = reason(&error);
+            let why = root_cause(&error);
             if error.is_connect() { RequestError::NotSent(why) } else { RequestError::Broken(why) }
         })
     }
 
     /// The view of the cluster from this address.
-    pub(crate) async fn describe(
+    pub(crate) async fn fetch_view(
         &self,
         endpoint: &str,
         limit: Duration,
     ) -> Result<(ClusterView, Value), String> {
-        let asked = self.ask_at(endpoint, &Method::GET, "/v1/cluster", None, None, limit).await;
-        let said = asked.map_err(RequestError::why)?;
+        let asked =
+            self.request_json(endpoint, &Method::GET, "/v1/cluster", None, None, limit).await;
+        let said = asked.map_err(RequestError::reason)?;
         let view = serde_json::from_value(said.clone());
         view.map(|view| (view, said)).map_err(|_| "it is not a leaderboard node".to_owned())
     }
 }
 
 /// The value of the header `Request-Timeout`.
-fn millis(limit: Duration) -> String {
+fn timeout_header(limit: Duration) -> String {
     format!("{}ms", limit.as_millis().max(1))
 }
 
-async fn within<T>(
+async fn with_timeout<T>(
     limit: Duration,
     asking: impl Future<Output = Result<T, RequestError>>,
 ) -> Result<T, RequestError> {
@@ -180,7 +184,7 @@ async fn within<T>(
 }
 
 /// Reads an answer to its end: JSON, or a refusal.
-async fn read(answer: Response<Incoming>) -> Result<Bytes, RequestError> {
+async fn read_response(answer: Response<Incoming>) -> Result<Bytes, RequestError> {
     let (head, body) = answer.into_parts();
     let body = Limited::new(body, ANSWER_BYTES_MAX).collect().await;
     let body = body.map_err(|error| RequestError::Broken(error.to_string()))?.to_bytes();
@@ -188,11 +192,14 @@ async fn read(answer: Response<Incoming>) -> Result<Bytes, RequestError> {
         return Ok(body);
     }
     // The status tells enough if a proxy sends an error page.
-    Err(RequestError::Refused(Refusal::of(head.status, &parsed(&body).unwrap_or_default())))
+    Err(RequestError::Refused(Refusal::from_response(
+        head.status,
+        &parse_response(&body).unwrap_or_default(),
+    )))
 }
 
 /// Parses an answer. The error does not quote it, because a terminal could obey its characters.
-pub(crate) fn parsed<T: DeserializeOwned>(body: &[u8]) -> Result<T, RequestError> {
+pub(crate) fn parse_response<T: DeserializeOwned>(body: &[u8]) -> Result<T, RequestError> {
     serde_json::from_slice(body).map_err(|error| {
         RequestError::Broken(format!(
             "it is not a leaderboard node: its answer is not JSON ({error})"
@@ -214,7 +221,7 @@ pub(crate) async fn next_frame(
     }
 }
 
-fn connections(connector: &Connector, kept: usize) -> Pool {
+fn build_pool(connector: &Connector, kept: usize) -> Pool {
     Pool::new(connector.clone(), |pool| pool.pool_max_idle_per_host(kept))
 }
 
@@ -229,7 +236,7 @@ fn uri(endpoint: &str, path: &str) -> Result<Uri, RequestError> {
 }
 
 /// The innermost cause of an error.
-fn reason(error: &legacy::Error) -> String {
+fn root_cause(error: &legacy::Error) -> String {
     let mut innermost = error.to_string();
     let mut source = error.source();
     while let Some(error) = source {
@@ -241,8 +248,8 @@ fn reason(error: &legacy::Error) -> String {
     }
     innermost
 }
-pub(crate) mod addresses;
 pub(crate) mod args;
 pub(crate) mod download;
+pub(crate) mod failover;
 pub(crate) mod request_error;
 pub(crate) mod view;

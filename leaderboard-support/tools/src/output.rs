@@ -16,18 +16,18 @@ pub(crate) enum Output {
 
 /// Writes a line of output. If the reader has closed the output, the command ends successfully;
 /// after any other write error it fails.
-pub(crate) fn say(line: &str) {
+pub(crate) fn print_line(line: &str) {
     match console::write(std::io::stdout(), format!("{line}\n").as_bytes()) {
         Ok(()) => {}
         Err(error) if error.kind() == std::io::ErrorKind::BrokenPipe => std::process::exit(0),
         Err(error) => {
-            progress(&format!("leaderboard: cannot write the output: {error}"));
+            print_progress(&format!("leaderboard: cannot write the output: {error}"));
             std::process::exit(i32::from(crate::exit::FAILED));
         }
     }
 }
 
 /// Writes a line about the progress to standard error.
-pub(crate) fn progress(line: &str) {
+pub(crate) fn print_progress(line: &str) {
     let _ = console::write(std::io::stderr(), format!("{line}\n").as_bytes());
 }

@@ -7,7 +7,7 @@ use http::uri::Authority;
 use raft_grpc::NodeId;
 
 /// The members that `option` lists, if it names none twice.
-pub fn members(
+pub fn member_map(
     option: &str,
     list: Vec<(NodeId, String)>,
 ) -> Result<BTreeMap<NodeId, String>, String> {
@@ -21,13 +21,13 @@ pub fn members(
 }
 
 /// Parses the id of a node.
-pub fn node_id(text: &str) -> Result<NodeId, String> {
+pub fn parse_node_id(text: &str) -> Result<NodeId, String> {
     let id = text.parse().ok().and_then(NodeId::new);
     id.ok_or_else(|| "a node's id is a whole number from 1".to_owned())
 }
 
 /// Checks the address of a node that others connect to.
-pub fn reachable(text: &str) -> Result<String, String> {
+pub fn parse_peer_address(text: &str) -> Result<String, String> {
     let is_name = |name: Authority| {
         !name.host().is_empty() && !text.contains('@') && name.port_u16().is_some()
     };
@@ -39,10 +39,10 @@ pub fn reachable(text: &str) -> Result<String, String> {
 pub const HOST_PORT: &str = "an address is HOST:PORT, as in 127.0.0.1:8081 or [::1]:8081";
 
 /// Parses `ID=HOST:PORT`.
-pub fn member(text: &str) -> Result<(NodeId, String), String> {
+pub fn parse_member(text: &str) -> Result<(NodeId, String), String> {
     let (id, address) = text
         .trim()
         .split_once('=')
         .ok_or_else(|| "a member is ID=HOST:PORT, as in 1=127.0.0.1:7081".to_owned())?;
-    Ok((node_id(id)?, reachable(address)?))
+    Ok((parse_node_id(id)?, parse_peer_address(address)?))
 }

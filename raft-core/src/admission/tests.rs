@@ -18,7 +18,7 @@ fn members(voters: &[u64], learners: &[u64]) -> Membership {
 }
 
 /// Members whose directories have ten times their numbers, except for `others`.
-fn named(voters: &[u64], learners: &[u64], others: &[(u64, u128)]) -> Membership {
+fn with_directories(voters: &[u64], learners: &[u64], others: &[(u64, u128)]) -> Membership {
     let members = members(voters, learners);
     let others = others.iter().map(|&(number, it)| (id(number), directory(it)));
     let usual = members.nodes().map(|id| (id, directory(u128::from(id.get()) * 10)));
@@ -40,7 +40,7 @@ impl Peer {
         Self { admission, directory: directory(u128::from(number) * 10) }
     }
 
-    fn on(self, number: u128) -> Self {
+    fn on_directory(self, number: u128) -> Self {
         Self { directory: directory(number), ..self }
     }
 
@@ -50,11 +50,11 @@ impl Peer {
 }
 
 #[test]
-fn a_member_that_lost_its_directory_is_refused_by_all_whose_log_names_it() {
-    let log = [(2, named(&[1, 2, 3], &[], &[]))];
+fn member_with_wiped_directory_is_refused() {
+    let log = [(2, with_directories(&[1, 2, 3], &[], &[]))];
     let (one, two) = (Peer::new(1, &log), Peer::new(2, &log));
     assert_eq!(one.admits(&two), Ok(()));
-    let wiped = Peer::new(2, &[(0, members(&[1, 2, 3], &[]))]).on(99);
+    let wiped = Peer::new(2, &[(0, members(&[1, 2, 3], &[]))]).on_directory(99);
     assert_eq!(one.admits(&wiped), Err(NotAdmitted::OtherDirectory));
     // A directory that was met before counts where the log names none.
     let log = [(2, members(&[1, 2, 3], &[]))];
@@ -66,33 +66,33 @@ fn a_member_that_lost_its_directory_is_refused_by_all_whose_log_names_it() {
 }
 
 #[test]
-fn whoever_was_away_hears_those_who_were_added_meanwhile() {
-    let away = Peer::new(2, &[(2, named(&[1, 2, 3], &[], &[]))]);
-    let later = [(9, named(&[1, 2, 3, 4], &[], &[(3, 33)]))];
+fn lagging_node_admits_members_added_meanwhile() {
+    let away = Peer::new(2, &[(2, with_directories(&[1, 2, 3], &[], &[]))]);
+    let later = [(9, with_directories(&[1, 2, 3, 4], &[], &[(3, 33)]))];
     let newcomer = Peer::new(4, &later);
-    let replaced = Peer::new(3, &later).on(33);
+    let replaced = Peer::new(3, &later).on_directory(33);
     assert_eq!((away.admits(&newcomer), away.admits(&replaced)), (Ok(()), Ok(())));
     // A node that has just been added cannot prove it yet.
     let fresh = Peer::new(4, &[(0, members(&[1, 2, 3], &[]))]);
     assert_eq!(away.admits(&fresh), Err(NotAdmitted::Stranger));
     // The node that was replaced is refused by the members that know of it, and by its replacement.
-    let before = Peer::new(3, &[(2, named(&[1, 2, 3], &[], &[]))]);
+    let before = Peer::new(3, &[(2, with_directories(&[1, 2, 3], &[], &[]))]);
     assert_eq!(newcomer.admits(&before), Err(NotAdmitted::OtherDirectory));
     assert_eq!(away.admits(&before), Ok(()));
 }
 
 /// After a start, a node knows only that the base of its log is committed.
 #[test]
-fn a_node_that_once_was_alone_hears_who_was_added_while_it_was_down() {
-    let grown = named(&[1, 2, 3], &[], &[]);
-    let log = [(0, members(&[1], &[])), (3, named(&[1], &[2], &[])), (9, grown)];
+fn former_sole_voter_admits_members_added_while_down() {
+    let grown = with_directories(&[1, 2, 3], &[], &[]);
+    let log = [(0, members(&[1], &[])), (3, with_directories(&[1], &[2], &[])), (9, grown)];
     let away = Peer::new(1, &log);
-    let newcomer = Peer::new(4, &[(50, named(&[1, 2, 3, 4], &[], &[]))]);
+    let newcomer = Peer::new(4, &[(50, with_directories(&[1, 2, 3, 4], &[], &[]))]);
     assert_eq!(away.admits(&newcomer), Ok(()));
 }
 
 #[test]
-fn whoever_leaves_may_come_back_with_another_directory_at_once() {
+fn commit_reports_removal_of_readded_member() {
     let (all, rest) = (members(&[1, 2, 3], &[]), members(&[1, 2], &[]));
     let mut one = Peer::new(1, &[(2, all)]).admission;
     one.on_members(GROUP, LogIndex(5), &rest);
@@ -101,26 +101,26 @@ fn whoever_leaves_may_come_back_with_another_directory_at_once() {
 }
 
 #[test]
-fn a_name_holds_for_what_was_appended_before_it_as_well() {
+fn recorded_directory_also_binds_earlier_configurations() {
     let mut one = Peer::new(1, &[(2, members(&[1, 2, 3], &[]))]);
     let again = |number| Some(directory(number));
     assert!(one.admission.may_be(id(3), again(33)));
-    one.admission.on_members(GROUP, LogIndex(5), &named(&[1, 2, 3], &[], &[]));
+    one.admission.on_members(GROUP, LogIndex(5), &with_directories(&[1, 2, 3], &[], &[]));
     assert!(one.admission.may_be(id(3), again(30)) && !one.admission.may_be(id(3), again(33)));
     // A node that has left and come back is a new member, and the former one may be needed until
     // that is committed.
-    one.admission.on_members(GROUP, LogIndex(6), &named(&[1, 2], &[], &[]));
-    one.admission.on_members(GROUP, LogIndex(7), &named(&[1, 2], &[3], &[(3, 33)]));
+    one.admission.on_members(GROUP, LogIndex(6), &with_directories(&[1, 2], &[], &[]));
+    one.admission.on_members(GROUP, LogIndex(7), &with_directories(&[1, 2], &[3], &[(3, 33)]));
     assert!(one.admission.may_be(id(3), again(30)) && one.admission.may_be(id(3), again(33)));
     one.admission.on_committed(GROUP, LogIndex(7));
     assert!(!one.admission.may_be(id(3), again(30)) && one.admission.may_be(id(3), again(33)));
 }
 
 #[test]
-fn only_what_is_committed_expels() {
-    let mut one = Peer::new(1, &[(2, named(&[1, 2, 3], &[], &[]))]);
-    let three = Peer::new(3, &[(2, named(&[1, 2, 3], &[], &[]))]);
-    one.admission.on_members(GROUP, LogIndex(5), &named(&[1, 2], &[], &[]));
+fn uncommitted_configuration_locks_out_no_member() {
+    let mut one = Peer::new(1, &[(2, with_directories(&[1, 2, 3], &[], &[]))]);
+    let three = Peer::new(3, &[(2, with_directories(&[1, 2, 3], &[], &[]))]);
+    one.admission.on_members(GROUP, LogIndex(5), &with_directories(&[1, 2], &[], &[]));
     assert_eq!(one.admits(&three), Ok(()), "that may never come to be");
     // The log of a member that lags does not show that it belongs to the cluster.
     let lags = Peer::new(3, &[(1, members(&[1, 2, 3], &[]))]);
@@ -130,10 +130,10 @@ fn only_what_is_committed_expels() {
     assert_eq!(one.admits(&three), Err(NotAdmitted::Stranger));
     // A change at a high index that was truncated does not keep out members that the others have
     // added since.
-    one.admission.on_members(GROUP, LogIndex(3000), &named(&[1, 2], &[9], &[]));
-    let newcomer = Peer::new(4, &[(7, named(&[1, 2, 4], &[], &[]))]);
+    one.admission.on_members(GROUP, LogIndex(3000), &with_directories(&[1, 2], &[9], &[]));
+    let newcomer = Peer::new(4, &[(7, with_directories(&[1, 2, 4], &[], &[]))]);
     assert_eq!(one.admits(&newcomer), Ok(()));
-    one.admission.on_members(GROUP, LogIndex(5), &named(&[1, 2], &[], &[]));
+    one.admission.on_members(GROUP, LogIndex(5), &with_directories(&[1, 2], &[], &[]));
     assert!(!one.admission.is_member(id(9)));
     // A name that a cut-off leader gave the cluster does not keep them out either.
     let unnamed = members(&[1, 2], &[]);
@@ -151,38 +151,39 @@ fn only_what_is_committed_expels() {
 /// Two of three nodes have lost their directories, and found a new cluster with the third in their
 /// list.
 #[test]
-fn a_survivor_keeps_out_of_a_cluster_that_was_founded_anew() {
-    let survivor = [(0, members(&[1, 2, 3], &[])), (2, named(&[1, 2, 3], &[], &[]))];
+fn survivor_refuses_rebootstrapped_cluster() {
+    let survivor = [(0, members(&[1, 2, 3], &[])), (2, with_directories(&[1, 2, 3], &[], &[]))];
     let survivor = Peer::new(1, &survivor);
     let anew = members(&[1, 2, 3], &[]);
     let anew = anew.named(Some(directory(22)), [(id(2), directory(22)), (id(3), directory(33))]);
-    let founder = Peer::new(2, &[(2, anew)]).on(22);
+    let founder = Peer::new(2, &[(2, anew)]).on_directory(22);
     assert_eq!(survivor.admits(&founder), Err(NotAdmitted::OtherDirectory));
 }
 
 /// The removal is only in the leader's own log, and needs the others to be committed.
 #[test]
-fn a_leader_that_removes_itself_is_heard() {
-    let (before, after) = (named(&[1, 2, 3], &[], &[]), named(&[2, 3], &[], &[]));
+fn leader_with_uncommitted_self_removal_is_admitted() {
+    let (before, after) =
+        (with_directories(&[1, 2, 3], &[], &[]), with_directories(&[2, 3], &[], &[]));
     let leader = Peer::new(1, &[(2, before.clone()), (9, after)]);
     let away = Peer::new(2, &[(2, before)]);
     assert_eq!(away.admits(&leader), Ok(()));
 }
 
 #[test]
-fn clusters_do_not_mix() {
-    let ours = Peer::new(1, &[(2, named(&[1, 2], &[], &[]))]);
+fn node_of_other_cluster_is_refused() {
+    let ours = Peer::new(1, &[(2, with_directories(&[1, 2], &[], &[]))]);
     let (theirs, cluster) = (directory(77), directory(10));
     let other = members(&[1, 2, 3], &[]).named(Some(theirs), []);
     let other = Peer::new(3, &[(4, other)]);
     assert_eq!(ours.admits(&other), Err(NotAdmitted::OtherCluster { theirs, ours: cluster }));
     // A node that waits to join admits only nodes of the cluster that it knows.
-    let joined = Peer::new(5, &[(2, named(&[1, 2], &[], &[]))]);
+    let joined = Peer::new(5, &[(2, with_directories(&[1, 2], &[], &[]))]);
     assert!(joined.admits(&other).is_err() && joined.admits(&ours).is_ok());
 }
 
 #[test]
-fn a_cluster_is_founded_by_those_who_agree_who_founds_it() {
+fn bootstrap_requires_matching_initial_members() {
     let founder = |number, voters: &[u64]| Peer::new(number, &[(0, members(voters, &[]))]);
     let (one, two) = (founder(1, &[1, 2, 3]), founder(2, &[1, 2, 3]));
     assert_eq!((one.admits(&two), two.admits(&one)), (Ok(()), Ok(())));
@@ -190,7 +191,7 @@ fn a_cluster_is_founded_by_those_who_agree_who_founds_it() {
     let (theirs, ours) = (members(&[1, 3], &[]), members(&[1, 2, 3], &[]));
     assert_eq!(refused, Err(NotAdmitted::OtherFounders { theirs, ours }));
     // A founder that comes late is admitted, whatever members it is configured with.
-    let late = Peer::new(1, &[(2, named(&[1, 2], &[], &[]).with_voter(id(3)))]);
+    let late = Peer::new(1, &[(2, with_directories(&[1, 2], &[], &[]).with_voter(id(3)))]);
     let three = founder(3, &[1, 2, 3]);
     assert_eq!(late.admits(&three), Err(NotAdmitted::NeverMet), "it may belong to others");
     let greeting = three.admission.greeting(Some(three.directory));
@@ -199,13 +200,13 @@ fn a_cluster_is_founded_by_those_who_agree_who_founds_it() {
     // A cluster of one node does not admit a founder that merely lists it as a member.
     let alone = Peer::new(1, &[(2, members(&[1], &[]))]);
     assert_eq!(alone.admits(&two), Err(NotAdmitted::Stranger));
-    let founded_without_it = Peer::new(2, &[(9, named(&[1, 2, 3], &[], &[(1, 11)]))]);
+    let founded_without_it = Peer::new(2, &[(9, with_directories(&[1, 2, 3], &[], &[(1, 11)]))]);
     assert_eq!(alone.admits(&founded_without_it), Err(NotAdmitted::Stranger));
     assert!(two.admission.is_founder() && !alone.admission.is_founder());
 }
 
 #[test]
-fn a_newcomer_is_told_to_join_if_it_takes_itself_for_a_founder() {
+fn bootstrapping_learner_is_refused_with_must_join() {
     let one = Peer::new(1, &[(9, members(&[1, 2], &[3]))]);
     let believes = |voters: &[u64]| Peer::new(3, &[(0, members(voters, &[]))]);
     assert_eq!(one.admits(&believes(&[1, 2, 3])), Err(NotAdmitted::MustJoin));
@@ -213,12 +214,12 @@ fn a_newcomer_is_told_to_join_if_it_takes_itself_for_a_founder() {
 }
 
 #[test]
-fn each_group_counts_on_the_directories_that_it_knows() {
-    let log = (2, named(&[1, 2, 3], &[], &[]));
+fn directory_mismatch_in_any_group_refuses_peer() {
+    let log = (2, with_directories(&[1, 2, 3], &[], &[]));
     let mut one = Peer::new(1, core::slice::from_ref(&log));
-    let again = named(&[1, 2, 3], &[], &[(3, 33)]);
+    let again = with_directories(&[1, 2, 3], &[], &[(3, 33)]);
     one.admission.enter(GroupId(5), vec![(LogIndex(8), again.clone())], false);
-    let mut three = Peer::new(3, &[(8, again.clone())]).on(33);
+    let mut three = Peer::new(3, &[(8, again.clone())]).on_directory(33);
     three.admission.leave(GROUP);
     three.admission.enter(GroupId(5), vec![(LogIndex(8), again)], false);
     assert_eq!(
@@ -231,9 +232,11 @@ fn each_group_counts_on_the_directories_that_it_knows() {
 }
 
 #[test]
-fn replaced_node_is_refused_after_a_restart_and_whatever_it_has_appended() {
-    let (before, after) = (named(&[1, 2, 3], &[], &[]), named(&[1, 2, 3], &[], &[(3, 33)]));
-    let restarted = Peer::new(1, &[(2, before.clone()), (8, named(&[1, 2], &[], &[])), (9, after)]);
+fn replaced_node_is_refused_despite_longer_log() {
+    let (before, after) =
+        (with_directories(&[1, 2, 3], &[], &[]), with_directories(&[1, 2, 3], &[], &[(3, 33)]));
+    let restarted =
+        Peer::new(1, &[(2, before.clone()), (8, with_directories(&[1, 2], &[], &[])), (9, after)]);
     let never_committed = before.with_learner(id(4)).unwrap();
     let cut_off = Peer::new(3, &[(2, before.clone()), (3000, never_committed)]);
     for former in [Peer::new(3, &[(2, before)]), cut_off] {
@@ -242,8 +245,9 @@ fn replaced_node_is_refused_after_a_restart_and_whatever_it_has_appended() {
 }
 
 #[test]
-fn leader_that_was_cut_off_while_naming_the_cluster_admits_a_newcomer() {
-    let cut_off = Peer::new(1, &[(0, members(&[1, 2, 3], &[])), (2, named(&[1, 2, 3], &[], &[]))]);
+fn uncommitted_cluster_id_does_not_refuse_new_member() {
+    let cut_off =
+        Peer::new(1, &[(0, members(&[1, 2, 3], &[])), (2, with_directories(&[1, 2, 3], &[], &[]))]);
     let others = [2, 3, 4].map(|number| (id(number), directory(u128::from(number) * 10)));
     let later = members(&[1, 2, 3, 4], &[]).named(Some(directory(20)), others);
     assert_eq!(cut_off.admits(&Peer::new(4, &[(9, later)])), Ok(()));
@@ -251,17 +255,17 @@ fn leader_that_was_cut_off_while_naming_the_cluster_admits_a_newcomer() {
 
 /// The log of the node that began alone is damaged before the entry that added the others.
 #[test]
-fn node_that_believes_to_be_alone_admits_a_log_that_names_its_directory() {
+fn damaged_sole_voter_admits_log_recording_its_directory() {
     let mut damaged = Admission::with_directory(id(1), Some(directory(10)));
     damaged.enter(GROUP, vec![(LogIndex(0), members(&[1], &[]))], false);
     let greeting = |members| Peer::new(2, &[(9, members)]).admission.greeting(Some(directory(20)));
-    assert_eq!(damaged.admit(&greeting(named(&[1, 2, 3], &[], &[])), None), Ok(()));
-    let replaced = greeting(named(&[1, 2, 3], &[], &[(1, 11)]));
+    assert_eq!(damaged.admit(&greeting(with_directories(&[1, 2, 3], &[], &[])), None), Ok(()));
+    let replaced = greeting(with_directories(&[1, 2, 3], &[], &[(1, 11)]));
     assert_eq!(damaged.admit(&replaced, None), Err(NotAdmitted::Displaced));
 }
 
 #[test]
-fn restored_node_admits_only_voters_with_the_same_backup() {
+fn restored_node_admits_only_voters_from_same_backup() {
     let restored = |number, digest: u128| {
         let cluster = DirectoryId::of_restored_cluster(digest << 64);
         Peer::new(number, &[(77, members(&[1, 2, 3], &[]).named(Some(cluster), []))])

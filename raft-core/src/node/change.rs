@@ -5,7 +5,7 @@
 use alloc::vec::Vec;
 
 use super::Node;
-use super::loaded::is_loaded;
+use super::apply_lag::is_apply_caught_up;
 use super::role::{Leader, Role};
 use crate::config::Promotion;
 use crate::entry::{Entry, Payload};
@@ -34,7 +34,7 @@ impl Node {
         let Role::Leader(leader) = &self.role else {
             return Err(ChangeRefusal::NotLeader { hint: self.leader() });
         };
-        if self.is_retiring() {
+        if self.is_vote_removed() {
             return Err(ChangeRefusal::NotLeader { hint: None });
         }
         let (now, index) = (self.membership(), self.configurations.current_index());
@@ -56,7 +56,7 @@ impl Node {
         if now.toward(target) == *now {
             return Err(ChangeRefusal::NoChange);
         }
-        let ready = target.voters().iter().filter(|&&id| self.is_ready(leader, id)).count();
+        let ready = target.voters().iter().filter(|&&id| self.is_caught_up(leader, id)).count();
         let needed = target.voters().len() / 2 + 1;
         if ready < needed {
             return Err(ChangeRefusal::WouldLoseQuorum { ready, needed });
@@ -67,7 +67,7 @@ impl Node {
     /// Whether commits and elections can rely on this node at once. It answers; the entries that it
     /// lacks can all be in flight at once; and it has the entry that made it a learner, without
     /// which it may have no vote.
-    fn is_ready(&self, leader: &Leader, id: NodeId) -> bool {
+    fn is_caught_up(&self, leader: &Leader, id: NodeId) -> bool {
         let ready = |peer: &Progress| {
             let lag = self.log.bytes_between(peer.match_index, self.commit_index);
             let knows_members = peer.match_index >= self.configurations.current_index();
@@ -100,7 +100,7 @@ impl Node {
         position
     }
 
-    pub(super) fn watch_change(&mut self, entered: LogPosition) {
+    pub(super) fn track_change(&mut self, entered: LogPosition) {
         // All earlier changes are decided, because an entry of this term is committed.
         debug_assert!(self.change.is_none());
         self.change = Some(PendingChange { entered, begun: false });
@@ -111,8 +111,8 @@ impl Node {
     ///
     /// A member that was removed and added again may be another node with the same number: nothing
     /// that the former one acknowledged counts for it.
-    pub(super) fn meet_members(&mut self) {
-        self.forget_contradicted_disks();
+    pub(super) fn reconcile_peers(&mut self) {
+        self.drop_mismatched_disks();
         let members: Vec<NodeId> = self.configurations.current().nodes().collect();
         let disks = &mut self.disks;
         let Role::Leader(leader) = &mut self.role else {
@@ -141,7 +141,7 @@ impl Node {
     }
 
     /// Forgets removed members an election timeout after their removal was committed.
-    pub(super) fn part_with_departed(&mut self) {
+    pub(super) fn drop_removed_peers(&mut self) {
         let now = self.now;
         if let Role::Leader(leader) = &mut self.role {
             leader.peers.retain(|peer| peer.departing.is_none_or(|until| now < until));
@@ -150,10 +150,10 @@ impl Node {
 
     /// After the commit index has risen, reports the fate of a change, limits how long removed
     /// members are told, and ends a joint phase that is committed.
-    pub(super) fn follow_up_change(&mut self) {
-        self.settle_change();
+    pub(super) fn advance_membership_change(&mut self) {
+        self.resolve_change();
         // The voters may have changed, so a majority may have confirmed already.
-        self.release_reads();
+        self.answer_confirmed_reads();
         if !self.is_configuration_committed() {
             return;
         }
@@ -181,15 +181,15 @@ impl Node {
 
     /// Whether the configuration that takes away this leader's vote is committed. Then it has to
     /// step down (thesis §4.2.2), and starts nothing that would delay that.
-    pub(super) fn is_retiring(&self) -> bool {
+    pub(super) fn is_vote_removed(&self) -> bool {
         self.is_configuration_committed() && !self.membership().is_voter(self.config.id)
     }
 
-    fn settle_change(&mut self) {
+    fn resolve_change(&mut self) {
         let Some(PendingChange { entered, begun }) = self.change else {
             return;
         };
-        if entered.index > self.commit_index && !self.is_dead(entered) {
+        if entered.index > self.commit_index && !self.can_never_commit(entered) {
             return;
         }
         let fate = if begun || self.log.contains(entered) {
@@ -207,7 +207,7 @@ impl Node {
     }
 
     /// Reports the fate of a change whose entry a snapshot replaces, as far as that is known.
-    pub(super) fn settle_change_by_snapshot(&mut self, snapshot: LogPosition) {
+    pub(super) fn resolve_change_by_snapshot(&mut self, snapshot: LogPosition) {
         let Some(PendingChange { entered, begun }) = self.change else {
             return;
         };
@@ -234,7 +234,8 @@ impl Node {
         let now = self.now;
         let mut ready = leader.peers.iter_mut().filter_map(|peer| {
             let learns = learners.binary_search(&peer.id).is_ok() && peer.is_active(now, within);
-            let loads = |applied| !is_loaded(&self.log, self.commit_index, &self.config, applied);
+            let loads =
+                |applied| !is_apply_caught_up(&self.log, self.commit_index, &self.config, applied);
             let learns = learns && !peer.applied.is_some_and(loads);
             (learns && peer.has_caught_up(last, now, within)).then_some(peer.id)
         });

@@ -42,9 +42,9 @@ impl Node {
 
     /// Steps down, because a leader that cannot write sooner or later stops the whole cluster. It
     /// asks the best successor to campaign at once.
-    pub(super) fn step_down_with_hanging_disk(&mut self) {
+    pub(super) fn step_down_on_disk_stall(&mut self) {
         self.events.push(Event::DiskHangs { term: self.hard_state.term });
-        self.abdicate();
+        self.step_down_and_transfer();
     }
 
     /// Commits what the leader has committed, as far as this log is known to match the leader's
@@ -64,13 +64,13 @@ impl Node {
         self.commit_index = index;
         self.learn_cluster_id();
         self.events.push(Event::Committed { index });
-        self.settle_proposals();
-        self.follow_up_change();
-        self.release_patient_reads();
+        self.resolve_proposals();
+        self.advance_membership_change();
+        self.resolve_min_index_reads();
     }
 
     /// Watches the fate of these entries.
-    pub(super) fn watch_proposal(&mut self, first: LogPosition, last: LogPosition) {
+    pub(super) fn track_proposal(&mut self, first: LogPosition, last: LogPosition) {
         if last < first {
             return;
         }
@@ -84,17 +84,17 @@ impl Node {
 
     /// Whether an entry at this position, after the commit index, can never be committed. Every log
     /// that can still win has the committed entries, and terms do not fall along a log (§5.4).
-    pub(super) fn is_dead(&self, position: LogPosition) -> bool {
+    pub(super) fn can_never_commit(&self, position: LogPosition) -> bool {
         self.log.term_at(self.commit_index).is_some_and(|committed| position.term < committed)
     }
 
     /// Reports the fate of every proposal that the commit index has reached or that can no longer
     /// be committed. If another entry was committed at a proposal's index, that proposal and all
     /// after it are superseded: no log can hold them any more.
-    fn settle_proposals(&mut self) {
+    fn resolve_proposals(&mut self) {
         while let Some((first, last)) = self.proposals.front().copied() {
             let reached = first.index <= self.commit_index;
-            if !reached && !self.is_dead(first) {
+            if !reached && !self.can_never_commit(first) {
                 return;
             }
             self.proposals.pop_front();
@@ -121,7 +121,7 @@ impl Node {
 
     /// Reports the fates of proposals whose part of the log a snapshot replaces, as far as the
     /// snapshot's position shows them.
-    pub(super) fn settle_proposals_by_snapshot(&mut self, snapshot: LogPosition) {
+    pub(super) fn resolve_proposals_by_snapshot(&mut self, snapshot: LogPosition) {
         while let Some((first, last)) = self.proposals.front().copied() {
             if first.index > snapshot.index {
                 return;
@@ -140,14 +140,14 @@ impl Node {
     }
 
     /// Hands out committed entries, each once, while the state machine keeps up (backpressure).
-    pub(super) fn hand_out_committed(&mut self, out: &mut Committed) {
+    pub(super) fn emit_committed(&mut self, out: &mut Committed) {
         if self.handed_out == self.commit_index {
             return;
         }
         let waiting = self.log.bytes_between(self.applied, self.handed_out);
         let room = self.config.unapplied_bytes_max.saturating_sub(waiting);
         let from = self.handed_out.next();
-        if let Some(run) = self.log.last_run(from, self.commit_index, room) {
+        if let Some(run) = self.log.exact_last_run(from, self.commit_index, room) {
             self.handed_out = self.commit_index;
             return out.push(run.clone());
         }
@@ -156,7 +156,7 @@ impl Node {
         if next > room && waiting > 0 {
             return;
         }
-        for run in self.log.pieces(from, self.commit_index, room) {
+        for run in self.log.run_slices(from, self.commit_index, room) {
             self.handed_out = LogIndex(self.handed_out.0 + run.len() as u64);
             out.push(run);
         }

@@ -29,7 +29,7 @@ impl Node {
         if !follows || self.config.lease_clock_drift_ppm.is_some() {
             return;
         }
-        let spread = self.random.up_to(self.config.election_timeout / 2);
+        let spread = self.random.duration_below(self.config.election_timeout / 2);
         let soon = self.now.after(self.config.heartbeat_interval).after(spread);
         self.election_deadline = self.election_deadline.min(soon);
         self.sticky_until = self.now;
@@ -58,7 +58,7 @@ impl Node {
         ballot: Ballot,
         last: LogPosition,
     ) {
-        let refusal = self.refuse_vote(from, origin, ballot.kind, last);
+        let refusal = self.vote_refusal(from, origin, ballot.kind, last);
         match refusal {
             Some(why) => self.events.push(Event::VoteRefused { candidate: from, why }),
             // A pre-vote promises nothing and resets no timer.
@@ -74,13 +74,13 @@ impl Node {
             }
         }
         if matches!(refusal, Some(VoteRefusal::LogBehind { .. })) {
-            self.may_be_needed();
+            self.cancel_campaign_deferral();
         }
         // The outbox keeps the reply until the vote is durable.
         self.send(from, Message::RequestVoteReply { ballot, granted: refusal.is_none() });
     }
 
-    fn refuse_vote(
+    fn vote_refusal(
         &self,
         from: NodeId,
         origin: Origin,
@@ -108,14 +108,14 @@ impl Node {
             {
                 campaign
             }
-            _ => return self.ignore(Some(from), Ignored::StaleReply),
+            _ => return self.report_ignored(Some(from), Ignored::StaleReply),
         };
         if !is_voter {
-            return self.ignore(Some(from), Ignored::NotAMember);
+            return self.report_ignored(Some(from), Ignored::NotAMember);
         }
         if granted {
-            campaign.grant(from);
-            self.tally();
+            campaign.record_vote(from);
+            self.tally_votes();
         }
     }
 
@@ -124,22 +124,22 @@ impl Node {
     pub(super) fn count_own_vote(&mut self) {
         let id = self.config.id;
         match &mut self.role {
-            Role::PreCandidate(campaign) => campaign.grant(id),
+            Role::PreCandidate(campaign) => campaign.record_vote(id),
             Role::Candidate(campaign) if self.outbox.is_durable(self.hard_state) => {
                 if !campaign.granted.contains(&id) {
                     // Only now do the requests for votes leave, and the answers need their time.
                     let least = self.now.after(self.config.election_timeout);
                     self.election_deadline = self.election_deadline.max(least);
                 }
-                campaign.grant(id);
+                campaign.record_vote(id);
             }
             Role::Candidate(_) | Role::Follower(_) | Role::Leader(_) => return,
         }
-        self.tally();
+        self.tally_votes();
     }
 
     /// With a majority, a pre-candidate starts an election, and a candidate becomes the leader.
-    fn tally(&mut self) {
+    fn tally_votes(&mut self) {
         let (Role::PreCandidate(campaign) | Role::Candidate(campaign)) = &self.role else {
             return;
         };
@@ -157,7 +157,7 @@ impl Node {
 }
 
 impl Campaign {
-    fn grant(&mut self, voter: NodeId) {
+    fn record_vote(&mut self, voter: NodeId) {
         if !self.granted.contains(&voter) {
             self.granted.push(voter);
         }

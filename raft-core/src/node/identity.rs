@@ -9,7 +9,7 @@ use super::Node;
 use super::role::Role;
 use crate::event::{Event, Ignored};
 use crate::message::{Envelope, Message};
-use crate::origin::{Origin, differ};
+use crate::origin::{Origin, ids_conflict};
 use crate::types::{DirectoryId, Incarnation, Instant, LogPosition, NodeId};
 
 /// The disk from which a peer's messages last came.
@@ -64,15 +64,15 @@ impl Node {
             && last > LogPosition::ZERO
             && last >= self.lost;
         let own = members.cluster().or(self.config.directory).filter(|_| is_alone);
-        self.cluster = self.configurations.cluster(self.commit_index).or(own);
+        self.cluster = self.configurations.committed_cluster_id(self.commit_index).or(own);
     }
 
     /// Returns why the sender's identity rules out its message.
     pub(super) fn check_origin(&self, origin: Origin, envelope: &Envelope) -> Option<Ignored> {
-        if differ(self.cluster, origin.cluster) {
+        if ids_conflict(self.cluster, origin.cluster) {
             return Some(Ignored::OtherCluster);
         }
-        if !self.membership().contradicts(envelope.from, origin.directory) {
+        if !self.membership().has_other_directory(envelope.from, origin.directory) {
             return None;
         }
         // The sender may have replaced that member in entries that this log lacks, and then it
@@ -99,27 +99,35 @@ impl Node {
         // A damaged log may have lost the entry that names this node. A candidate that knows the
         // cluster's id has a log that names directories.
         let is_limping = self.log.last() < self.lost;
-        self.configurations.mean(&self.config) || is_limping && candidate.cluster.is_some()
+        self.configurations.is_same_member(&self.config)
+            || is_limping && candidate.cluster.is_some()
     }
 
     /// The highest incarnation that this node has heard of the sender's directory.
     pub(super) fn incarnation_of(&self, from: NodeId, origin: Origin) -> Incarnation {
-        let is_its = |it: &&PeerDisk| it.id == from && !differ(it.directory, origin.directory);
+        let is_its =
+            |it: &&PeerDisk| it.id == from && !ids_conflict(it.directory, origin.directory);
         self.disks.iter().find(is_its).map_or(Incarnation::default(), |it| it.incarnation)
     }
 
     /// Notes the disk of a peer. If that is another one than before, what the peer has acknowledged
     /// no longer counts.
-    pub(super) fn note_disk(&mut self, from: NodeId, origin: Origin, incarnation: Incarnation) {
+    pub(super) fn track_peer_disk(
+        &mut self,
+        from: NodeId,
+        origin: Origin,
+        incarnation: Incarnation,
+    ) {
         let disk = PeerDisk { id: from, directory: origin.directory, incarnation };
         let is_same = |it: &&mut PeerDisk| {
-            (it.id, it.incarnation) == (from, incarnation) && !differ(it.directory, disk.directory)
+            (it.id, it.incarnation) == (from, incarnation)
+                && !ids_conflict(it.directory, disk.directory)
         };
         if let Some(known) = self.disks.iter_mut().find(is_same) {
             known.directory = known.directory.or(disk.directory);
             return;
         }
-        if self.membership().contradicts(from, disk.directory) {
+        if self.membership().has_other_directory(from, disk.directory) {
             return;
         }
         // Only members and a leader's peers count, which bounds this list. A leader still counts
@@ -133,24 +141,24 @@ impl Node {
             None => return,
         }
         self.events.push(Event::PeerReborn { peer: from, incarnation });
-        self.forget_progress(from);
+        self.reset_progress(from);
     }
 
     /// Forgets what other directories have acknowledged before the configuration named these.
-    pub(super) fn forget_contradicted_disks(&mut self) {
+    pub(super) fn drop_mismatched_disks(&mut self) {
         let is_other =
-            |node: &Self, it: &PeerDisk| node.membership().contradicts(it.id, it.directory);
+            |node: &Self, it: &PeerDisk| node.membership().has_other_directory(it.id, it.directory);
         while let Some(place) = self.disks.iter().position(|it| is_other(self, it)) {
             let id = self.disks.remove(place).id;
-            self.forget_progress(id);
+            self.reset_progress(id);
         }
     }
 
-    fn forget_progress(&mut self, id: NodeId) {
+    fn reset_progress(&mut self, id: NodeId) {
         if let Role::Leader(leader) = &mut self.role
             && let Some(peer) = leader.peer_mut(id)
         {
-            peer.reborn(self.log.last().index);
+            peer.reset_after_data_loss(self.log.last().index);
         }
     }
 }

@@ -13,10 +13,10 @@ use core::hash::{Hash, Hasher};
 use core::time::Duration;
 
 use super::Node;
-use crate::alarm::{Alarm, Forgetting};
+use crate::alarm::{Alarm, TimeNormalizer};
 use crate::event::Ignored;
 use crate::message::{Envelope, Message};
-use crate::output::hand_out;
+use crate::output::drain_into;
 use crate::types::{GroupId, Incarnation, Instant, LogIndex, NodeId, Term};
 use crate::write::{HardState, LogMark, Receipt, Ticket, Write};
 
@@ -64,7 +64,7 @@ pub(super) struct Sender {
 }
 
 impl Sender {
-    pub(super) fn to(self, to: NodeId, message: Message) -> Envelope {
+    pub(super) fn envelope_to(self, to: NodeId, message: Message) -> Envelope {
         let Self { group, id: from, term, incarnation } = self;
         Envelope { group, from, to, term, incarnation, message }
     }
@@ -93,10 +93,10 @@ impl Outbox {
 
     /// Hands out the messages if the current vote record is durable. Messages of an earlier term no
     /// longer mean anything and are dropped.
-    pub(super) fn release(&mut self, current: HardState, out: &mut Vec<Envelope>) {
+    pub(super) fn flush_if_durable(&mut self, current: HardState, out: &mut Vec<Envelope>) {
         self.messages.retain(|envelope| envelope.term == current.term);
         if self.is_durable(current) {
-            hand_out(&mut self.messages, out);
+            drain_into(&mut self.messages, out);
         } else {
             let too_many = self.messages.len().saturating_sub(WAITING_MESSAGES_MAX);
             self.messages.drain(..too_many);
@@ -125,9 +125,9 @@ impl Outbox {
         }
     }
 
-    pub(super) fn forget_time(&mut self, forgetting: Forgetting, timeout: Duration) {
+    pub(super) fn normalize_time(&mut self, forgetting: TimeNormalizer, timeout: Duration) {
         for write in &mut self.writes {
-            forgetting.since(&mut write.since, timeout, Alarm::Disk);
+            forgetting.map_timer_start(&mut write.since, timeout, Alarm::Disk);
         }
     }
 
@@ -191,7 +191,7 @@ impl Node {
                 self.advance_commit_index(); // This disk counts like that of any voter.
             }
             Ok(None) => {} // The receipt waits until the earlier writes are durable too.
-            Err(why) => self.ignore(None, why),
+            Err(why) => self.report_ignored(None, why),
         }
     }
 }

@@ -9,8 +9,8 @@ use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
 use super::Node;
+use super::pending_reads::{FollowerReads, MinIndexRead, PendingRead, ReadIndexRequest, Requester};
 use super::role::{Follower, Leader, Role};
-use super::waiting::{Asker, FollowerReads, PatientRead, ReadIndexRequest, WaitingRead};
 use crate::event::Ignored;
 use crate::message::{Message, QuestionId, Round};
 use crate::output::{Consistency, ReadId, ReadOutcome};
@@ -18,26 +18,26 @@ use crate::refusal::ReadRefused;
 use crate::types::{Instant, LogIndex, NodeId};
 
 impl Node {
-    pub(super) fn take_read(&mut self, consistency: Consistency) -> Result<ReadId, ReadRefused> {
+    pub(super) fn start_read(&mut self, consistency: Consistency) -> Result<ReadId, ReadRefused> {
         let id = ReadId(self.reads_taken + 1);
         if let Consistency::AtLeast(index) = consistency {
-            self.take_patient_read(id, index)?;
+            self.start_min_index_read(id, index)?;
         } else {
-            self.take_linearizable_read(id, consistency == Consistency::Lease)?;
+            self.start_linearizable_read(id, consistency == Consistency::Lease)?;
         }
         self.reads_taken = id.0;
         Ok(id)
     }
 
-    fn take_linearizable_read(&mut self, id: ReadId, lease: bool) -> Result<(), ReadRefused> {
+    fn start_linearizable_read(&mut self, id: ReadId, lease: bool) -> Result<(), ReadRefused> {
         let max = self.config.waiting_reads_max;
         if lease && self.lease_holds() {
-            self.answer_read(Asker::Here(id), Ok(self.commit_index));
+            self.answer_read(Requester::Here(id), Ok(self.commit_index));
             return Ok(());
         }
         match &mut self.role {
             Role::Leader(leader) if leader.reads.len() < max => {
-                leader.reads.push_back(WaitingRead { asker: Asker::Here(id), question: None });
+                leader.reads.push_back(PendingRead { asker: Requester::Here(id), question: None });
             }
             Role::Follower(Follower { leader: Some(_), reads }) if reads.len() < max => {
                 reads.queued.push(id);
@@ -58,7 +58,7 @@ impl Node {
     fn lease_holds(&self) -> bool {
         match &self.role {
             Role::Leader(leader) => {
-                leader.lease.holds(self.now, self.config.lease_duration())
+                leader.lease.is_valid(self.now, self.config.lease_duration())
                     && leader.transfer.is_none()
                     && self.commit_index >= leader.opening
             }
@@ -66,12 +66,12 @@ impl Node {
         }
     }
 
-    fn take_patient_read(&mut self, id: ReadId, index: LogIndex) -> Result<(), ReadRefused> {
+    fn start_min_index_read(&mut self, id: ReadId, index: LogIndex) -> Result<(), ReadRefused> {
         if index <= self.commit_index {
-            self.answer_read(Asker::Here(id), Ok(index));
+            self.answer_read(Requester::Here(id), Ok(index));
         } else if self.patient_reads.len() < self.config.waiting_reads_max {
             let until = self.now.after(self.config.election_timeout);
-            self.patient_reads.push_back(PatientRead { id, index, until });
+            self.patient_reads.push_back(MinIndexRead { id, index, until });
         } else {
             return Err(ReadRefused::Busy);
         }
@@ -79,15 +79,15 @@ impl Node {
     }
 
     /// When the oldest waiting read gives up. All wait equally long.
-    pub(super) fn patience_deadline(&self) -> Instant {
+    pub(super) fn min_index_read_deadline(&self) -> Instant {
         self.patient_reads.front().map_or(Instant::FAR_FUTURE, |read| read.until)
     }
 
     /// Ends the reads whose index is committed now, or whose time is over.
-    pub(super) fn release_patient_reads(&mut self) {
+    pub(super) fn resolve_min_index_reads(&mut self) {
         let (commit, now) = (self.commit_index, self.now);
         let Self { patient_reads, read_outcomes, .. } = self;
-        patient_reads.retain(|&PatientRead { id, index, until }| {
+        patient_reads.retain(|&MinIndexRead { id, index, until }| {
             let outcome = if index <= commit {
                 Ok(index)
             } else if until <= now {
@@ -116,11 +116,11 @@ impl Node {
             read.question = question;
         }
         self.start_round();
-        self.release_reads(); // A cluster of one node already has its majority.
+        self.answer_confirmed_reads(); // A cluster of one node already has its majority.
     }
 
     /// Answers the reads whose round a majority has confirmed.
-    pub(super) fn release_reads(&mut self) {
+    pub(super) fn answer_confirmed_reads(&mut self) {
         let Role::Leader(leader) = &mut self.role else {
             return;
         };
@@ -129,9 +129,9 @@ impl Node {
             return;
         }
         let confirmed = confirmed_round(self.configurations.current(), leader);
-        leader.lease.on_confirmed(confirmed);
+        leader.lease.on_round_confirmed(confirmed);
         let mut answers = Vec::new();
-        while let Some(WaitingRead { asker, question: Some((round, index)) }) = leader.reads.front()
+        while let Some(PendingRead { asker, question: Some((round, index)) }) = leader.reads.front()
         {
             if *round > confirmed {
                 break;
@@ -146,9 +146,9 @@ impl Node {
 
     /// Fails the reads of a leader that has stepped down. Its own clients may retry elsewhere at
     /// once; followers notice the change of leader.
-    pub(super) fn fail_reads(&mut self, reads: VecDeque<WaitingRead>) {
+    pub(super) fn fail_leader_reads(&mut self, reads: VecDeque<PendingRead>) {
         for read in reads {
-            if let Asker::Here(_) = read.asker {
+            if let Requester::Here(_) = read.asker {
                 self.answer_read(read.asker, Err(ReadRefused::LeadershipLost));
             }
         }
@@ -158,21 +158,21 @@ impl Node {
         let FollowerReads { queued, queued_strict: _, asked } = reads;
         let asked = asked.map_or(Vec::new(), |asked| asked.reads);
         for id in asked.into_iter().chain(queued) {
-            self.answer_read(Asker::Here(id), Err(why));
+            self.answer_read(Requester::Here(id), Err(why));
         }
     }
 
-    fn answer_read(&mut self, asker: Asker, index: Result<LogIndex, ReadRefused>) {
+    fn answer_read(&mut self, asker: Requester, index: Result<LogIndex, ReadRefused>) {
         match asker {
-            Asker::Here(id) => self.read_outcomes.push(ReadOutcome { id, index }),
-            Asker::Follower { id, ticket } => {
+            Requester::Here(id) => self.read_outcomes.push(ReadOutcome { id, index }),
+            Requester::Follower { id, ticket } => {
                 self.send(id, Message::ReadIndexReply { ticket, index: index.ok() });
             }
         }
     }
 
     /// Asks the leader for an index, for all reads that wait at this follower.
-    pub(super) fn ask_leader_for_index(&mut self) {
+    pub(super) fn request_read_index(&mut self) {
         let retry_due = self.now.after(self.config.heartbeat_interval);
         let Role::Follower(Follower { leader: Some(leader), reads }) = &mut self.role else {
             return;
@@ -211,27 +211,27 @@ impl Node {
 
     /// Handles a follower's request for an index to read at.
     pub(super) fn on_read_index(&mut self, from: NodeId, ticket: QuestionId, lease: bool) {
-        let asker = Asker::Follower { id: from, ticket };
+        let asker = Requester::Follower { id: from, ticket };
         let max = self.config.waiting_reads_max;
         let is_confirmed = lease && self.lease_holds() || self.is_confirmed_by(from);
         let why = match &mut self.role {
             Role::Leader(leader) if leader.peer(from).is_none() => Ignored::NotAMember,
             Role::Leader(leader) if is_confirmed => {
-                leader.forget_other_question(from);
+                leader.drop_previous_request(from);
                 return self.answer_read(asker, Ok(self.commit_index));
             }
             Role::Leader(leader) if leader.reads.iter().any(|read| read.asker == asker) => {
                 return; // The follower repeated a request whose round is under way.
             }
             Role::Leader(leader) if leader.reads.len() < max => {
-                leader.forget_other_question(from);
-                return leader.reads.push_back(WaitingRead { asker, question: None });
+                leader.drop_previous_request(from);
+                return leader.reads.push_back(PendingRead { asker, question: None });
             }
             Role::Leader(_) => Ignored::Busy,
             Role::Follower(_) | Role::PreCandidate(_) | Role::Candidate(_) => Ignored::NotLeader,
         };
         self.send(from, Message::ReadIndexReply { ticket, index: None });
-        self.ignore(Some(from), why);
+        self.report_ignored(Some(from), why);
     }
 
     /// Whether the follower's request confirms this leader as a round would. The follower was in this
@@ -252,16 +252,16 @@ impl Node {
         index: Option<LogIndex>,
     ) {
         let Role::Follower(Follower { leader: Some(leader), reads }) = &mut self.role else {
-            return self.ignore(Some(from), Ignored::StaleReply);
+            return self.report_ignored(Some(from), Ignored::StaleReply);
         };
         let fresh =
             leader.id == from && reads.asked.as_ref().is_some_and(|asked| asked.ticket == ticket);
         if !fresh {
-            return self.ignore(Some(from), Ignored::StaleReply);
+            return self.report_ignored(Some(from), Ignored::StaleReply);
         }
         let answered = reads.asked.take().map_or(Vec::new(), |asked| asked.reads);
         for id in answered {
-            self.answer_read(Asker::Here(id), index.ok_or(ReadRefused::LeadershipLost));
+            self.answer_read(Requester::Here(id), index.ok_or(ReadRefused::LeadershipLost));
         }
         // Without a round, no heartbeat has brought the commit index that these reads wait for.
         if let Some(index) = index.filter(|_| self.config.read_requests_confirm) {
@@ -273,10 +273,10 @@ impl Node {
 impl Leader {
     /// Drops the follower's earlier request. A follower has one at a time, which bounds the
     /// requests that wait here, whatever a peer sends.
-    fn forget_other_question(&mut self, follower: NodeId) {
-        let is_its = |read: &WaitingRead| match read.asker {
-            Asker::Follower { id, .. } => id == follower,
-            Asker::Here(_) => false,
+    fn drop_previous_request(&mut self, follower: NodeId) {
+        let is_its = |read: &PendingRead| match read.asker {
+            Requester::Follower { id, .. } => id == follower,
+            Requester::Here(_) => false,
         };
         if let Some(place) = self.reads.iter().position(is_its) {
             self.reads.remove(place);

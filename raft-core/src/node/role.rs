@@ -5,7 +5,7 @@ use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
 use super::Node;
-use super::waiting::{FollowerReads, Lease, WaitingRead};
+use super::pending_reads::{FollowerReads, Lease, PendingRead};
 use crate::entry::{Entry, Payload};
 use crate::event::Event;
 use crate::message::{Ballot, BallotKind, Round};
@@ -63,7 +63,7 @@ pub(super) struct Leader {
     /// The last round of leadership confirmation that was started.
     pub(super) round: Round,
     pub(super) heartbeat_due: Instant,
-    pub(super) reads: VecDeque<WaitingRead>,
+    pub(super) reads: VecDeque<PendingRead>,
     pub(super) lease: Lease,
     /// The leadership transfer in progress.
     pub(super) transfer: Option<Transfer>,
@@ -203,35 +203,35 @@ impl Node {
     fn change_role(&mut self, role: Role) {
         let before = core::mem::replace(&mut self.role, role);
         match before {
-            Role::Leader(leader) => self.fail_reads(leader.reads),
+            Role::Leader(leader) => self.fail_leader_reads(leader.reads),
             Role::Follower(follower) => {
                 self.fail_follower_reads(follower.reads, ReadRefused::LeadershipLost);
             }
             Role::PreCandidate(_) | Role::Candidate(_) => {}
         }
-        self.announce_role();
+        self.emit_role_event();
     }
 
-    pub(super) fn announce_role(&mut self) {
+    pub(super) fn emit_role_event(&mut self) {
         let (role, term, leader) = (self.role.kind(), self.hard_state.term, self.leader());
         self.events.push(Event::Role { role, term, leader });
     }
 
     fn new_campaign(&mut self, kind: BallotKind) -> Campaign {
-        let campaign = self.new_question();
+        let campaign = self.next_request_id();
         Campaign { ballot: Ballot { kind, campaign }, granted: Vec::new() }
     }
 
     /// Whether a write has waited for an election timeout: as a leader this node could promise
     /// nothing.
-    fn disk_hangs(&self) -> bool {
+    fn is_disk_stalled(&self) -> bool {
         let oldest = self.outbox.oldest_write();
         oldest.is_some_and(|(since, _)| self.now.since(since) >= self.config.election_timeout)
     }
 
     /// Restarts the election timer, with jitter so that split votes are rare (§5.2).
     pub(super) fn reset_election_timer(&mut self) {
-        let timeout = self.random.between_once_and_twice(self.config.election_timeout);
+        let timeout = self.random.jittered_timeout(self.config.election_timeout);
         self.election_deadline = self.now.after(timeout);
         self.gave_way = false;
     }
@@ -249,9 +249,9 @@ impl Node {
     /// win, and the others need it to (thesis §4.2.2).
     pub(super) fn may_campaign(&self) -> bool {
         self.hard_state.term < TERM_MAX
-            && !self.disk_hangs()
+            && !self.is_disk_stalled()
             && self.log.last() >= self.lost
-            && self.configurations.mean(&self.config)
+            && self.configurations.is_same_member(&self.config)
             && self.configurations.may_need_vote_of(self.config.id, self.commit_index)
     }
 }

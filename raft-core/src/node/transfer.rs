@@ -30,7 +30,7 @@ impl Node {
         };
         let peer = to.ok_or(TransferRefusal::NotAlive)?;
         let to = peer.id;
-        if let Some(applied) = self.loading(peer) {
+        if let Some(applied) = self.applied_if_lagging(peer) {
             return Err(TransferRefusal::Loading { to, applied, commit: self.commit_index });
         }
         let deadline = self.now.after(self.config.election_timeout);
@@ -45,7 +45,7 @@ impl Node {
     /// are.
     fn best_successor<'a>(&self, leader: &'a Leader) -> Option<&'a Progress> {
         let able = leader.peers.iter().filter(|peer| self.can_take_over(peer));
-        let rank = |peer: &Progress| (self.loading(peer).is_none(), peer.match_index);
+        let rank = |peer: &Progress| (self.applied_if_lagging(peer).is_none(), peer.match_index);
         // The first of equals wins, so that the same inputs give the same outputs.
         able.reduce(|a, b| if rank(b) > rank(a) { b } else { a })
     }
@@ -58,7 +58,7 @@ impl Node {
 
     /// Tells the target to campaign, once it has the whole log: the others refuse their votes to a
     /// shorter one (§5.4.1).
-    pub(super) fn hand_over(&mut self) {
+    pub(super) fn send_timeout_now(&mut self) {
         let last = self.log.last().index;
         let Role::Leader(leader) = &mut self.role else {
             return;
@@ -76,7 +76,7 @@ impl Node {
     }
 
     /// Sends TimeoutNow again after a heartbeat, because it may have been lost.
-    pub(super) fn repeat_hand_over(&mut self) {
+    pub(super) fn rearm_timeout_now(&mut self) {
         if let Role::Leader(Leader { transfer: Some(transfer), .. }) = &mut self.role {
             transfer.due = true;
         }
@@ -87,7 +87,7 @@ impl Node {
     }
 
     /// Ends a transfer whose target did not take over in time.
-    pub(super) fn give_up_transfer(&mut self) {
+    pub(super) fn abort_transfer(&mut self) {
         if let Role::Leader(leader) = &mut self.role
             && let Some(Transfer { to, .. }) = leader.transfer.take()
         {
@@ -98,11 +98,11 @@ impl Node {
     /// Steps down if this leader no longer has a vote (thesis §4.2.2). Its last messages have just
     /// told the others that the configuration without it is committed. If it is no member at all,
     /// nobody sends it the later entries, so it does not learn what becomes of them.
-    pub(super) fn retire(&mut self) {
-        if !self.is_retiring() {
+    pub(super) fn step_down_if_not_voter(&mut self) {
+        if !self.is_vote_removed() {
             return;
         }
-        self.abdicate();
+        self.step_down_and_transfer();
         if !self.membership().contains(self.config.id) {
             let unknown = |(first, last)| ProposalOutcome { first, last, fate: Fate::Unknown };
             self.proposal_outcomes.extend(self.proposals.drain(..).map(unknown));
@@ -111,13 +111,13 @@ impl Node {
 
     /// Steps down, and asks the best successor, if one is ready, to campaign at once (thesis §3.10,
     /// §4.2.2).
-    pub(super) fn abdicate(&mut self) {
+    pub(super) fn step_down_and_transfer(&mut self) {
         let Role::Leader(leader) = &self.role else {
             return;
         };
         if let Some(peer) = self.best_successor(leader)
             && peer.match_index >= self.commit_index
-            && self.loading(peer).is_none()
+            && self.applied_if_lagging(peer).is_none()
         {
             let to = peer.id;
             self.events.push(Event::TransferStarted { to });
@@ -134,7 +134,7 @@ impl Node {
                 Ignored::SecondLeader
             }
             Role::Follower(_) | Role::PreCandidate(_)
-                if !self.may_campaign() || !self.has_loaded() =>
+                if !self.may_campaign() || !self.apply_caught_up() =>
             {
                 Ignored::CannotLead
             }
@@ -143,6 +143,6 @@ impl Node {
                 return self.request_votes();
             }
         };
-        self.ignore(Some(from), why);
+        self.report_ignored(Some(from), why);
     }
 }

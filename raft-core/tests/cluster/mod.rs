@@ -9,9 +9,9 @@ use bytes::Bytes;
 use raft_core::*;
 
 /// `splitmix64`.
-pub(crate) struct Numbers(u64);
+pub(crate) struct Rng(u64);
 
-impl Numbers {
+impl Rng {
     fn below(&mut self, end: u64) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut mixed = self.0;
@@ -40,7 +40,7 @@ pub(crate) fn n(id: u64) -> NodeId {
 
 pub(crate) struct Cluster {
     pub(crate) nodes: BTreeMap<NodeId, Node>,
-    numbers: Numbers,
+    numbers: Rng,
     start: Instant,
     pub(crate) now: Instant,
     mail: Vec<Envelope>,
@@ -71,7 +71,7 @@ impl Cluster {
         };
         Self {
             nodes: (1..=5).map(node).collect(),
-            numbers: Numbers(seed),
+            numbers: Rng(seed),
             start,
             now: start,
             mail: Vec::new(),
@@ -87,7 +87,7 @@ impl Cluster {
     }
 
     /// Takes an item from a list, sometimes out of order.
-    fn pick<T>(numbers: &mut Numbers, list: &mut Vec<T>) -> Option<T> {
+    fn pop_random<T>(numbers: &mut Rng, list: &mut Vec<T>) -> Option<T> {
         if list.is_empty() {
             return None;
         }
@@ -100,44 +100,44 @@ impl Cluster {
         let id = n(1 + numbers.below(5));
         match numbers.below(24) {
             0..=8 => {
-                if let Some(envelope) = Self::pick(numbers, &mut self.mail)
+                if let Some(envelope) = Self::pop_random(numbers, &mut self.mail)
                     && numbers.below(50) > 0
                 {
-                    self.input(envelope.to, Input::Message(envelope));
+                    self.step_and_poll(envelope.to, Input::Message(envelope));
                 }
             }
             9..=13 => {
-                if let Some((id, receipt)) = Self::pick(numbers, &mut self.writes) {
-                    self.input(id, Input::Written(receipt));
+                if let Some((id, receipt)) = Self::pop_random(numbers, &mut self.writes) {
+                    self.step_and_poll(id, Input::Written(receipt));
                 }
             }
             14 | 15 => {
-                if let Some((id, index)) = Self::pick(numbers, &mut self.applied) {
-                    self.input(id, Input::Applied(index));
+                if let Some((id, index)) = Self::pop_random(numbers, &mut self.applied) {
+                    self.step_and_poll(id, Input::Applied(index));
                 }
             }
             16 => {
-                if let Some((id, order)) = Self::pick(numbers, &mut self.chunks) {
+                if let Some((id, order)) = Self::pop_random(numbers, &mut self.chunks) {
                     let bytes = Bytes::from(vec![7; order.bytes_max as usize]);
-                    self.input(id, Input::ChunkRead { order, bytes: Some(bytes) });
+                    self.step_and_poll(id, Input::ChunkRead { order, bytes: Some(bytes) });
                 }
             }
             17 => {
-                if let Some((id, snapshot, bytes)) = Self::pick(numbers, &mut self.held) {
-                    self.input(id, Input::SnapshotHeld { snapshot, bytes });
+                if let Some((id, snapshot, bytes)) = Self::pop_random(numbers, &mut self.held) {
+                    self.step_and_poll(id, Input::SnapshotHeld { snapshot, bytes });
                 }
             }
             18 | 19 => {
                 let deadline = self.nodes.iter().map(|(id, node)| (node.deadline(), *id)).min();
                 let (at, id) = deadline.expect("five nodes");
                 self.now = self.now.max(at);
-                self.input(id, Input::Timer);
+                self.step_and_poll(id, Input::Timer);
             }
             20 | 21 => {
                 self.propose();
             }
-            22 => self.ask(id),
-            _ => self.change(id),
+            22 => self.random_read(id),
+            _ => self.random_admin_request(id),
         }
     }
 
@@ -153,22 +153,22 @@ impl Cluster {
         let timestamp = Timestamp(self.now.since(self.start).as_nanos() as u64);
         let node = self.nodes.get_mut(&id).expect("five nodes");
         let taken = node.propose(self.now, timestamp, commands);
-        self.note(format_args!("{taken:?}"));
+        self.add_to_digest(format_args!("{taken:?}"));
         self.poll(id);
     }
 
-    fn ask(&mut self, id: NodeId) {
+    fn random_read(&mut self, id: NodeId) {
         let how = match self.numbers.below(3) {
             0 => Consistency::Linearizable,
             1 => Consistency::Lease,
             _ => Consistency::AtLeast(LogIndex(self.numbers.below(200))),
         };
         let taken = self.nodes.get_mut(&id).expect("five nodes").read(self.now, how);
-        self.note(format_args!("{taken:?}"));
+        self.add_to_digest(format_args!("{taken:?}"));
         self.poll(id);
     }
 
-    fn change(&mut self, other: NodeId) {
+    fn random_admin_request(&mut self, other: NodeId) {
         let Some(id) = self.leader() else { return };
         let (kind, now) = (self.numbers.below(16), self.now);
         let node = self.nodes.get_mut(&id).expect("five nodes");
@@ -181,23 +181,23 @@ impl Cluster {
             4 => Membership::new((1..=5).map(n)),
             5 => {
                 let taken = node.transfer_leadership(now, None);
-                return self.note(format_args!("{taken:?}"));
+                return self.add_to_digest(format_args!("{taken:?}"));
             }
             _ => return,
         };
         if let Ok(target) = target {
             let taken = node.change_membership(now, Timestamp(0), &target, None);
             self.changes += u64::from(taken.is_ok());
-            self.note(format_args!("{taken:?}"));
+            self.add_to_digest(format_args!("{taken:?}"));
         }
         self.poll(id);
     }
 
-    fn note(&mut self, what: std::fmt::Arguments<'_>) {
+    fn add_to_digest(&mut self, what: std::fmt::Arguments<'_>) {
         self.digest.write_fmt(what).expect("a digest takes all");
     }
 
-    fn input(&mut self, id: NodeId, input: Input) {
+    fn step_and_poll(&mut self, id: NodeId, input: Input) {
         self.now = self.now.after(std::time::Duration::from_micros(self.numbers.below(1_000)));
         self.nodes.get_mut(&id).expect("five nodes").step(self.now, input);
         self.poll(id);
@@ -206,7 +206,7 @@ impl Cluster {
     fn poll(&mut self, id: NodeId) {
         let mut output = Output::default();
         self.nodes.get_mut(&id).expect("five nodes").poll(&mut output);
-        self.note(format_args!("{id} {output:?}"));
+        self.add_to_digest(format_args!("{id} {output:?}"));
         self.installs += u64::from(output.restore.is_some());
         self.committed += output.committed.iter().count() as u64;
         let last = output.committed.last().map(|entry| entry.index);

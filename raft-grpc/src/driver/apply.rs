@@ -21,16 +21,15 @@ use raft_env::task::blocking_send;
 use raft_env::thread::{self, JoinHandle};
 use raft_state_machine::{AppliedEntry, RESPONSE_BYTES_MAX, StateMachine};
 use raft_wal::SnapshotStore;
+use restore::restore;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use crate::error::{Fatal, Unknown, catching, is_no_room};
-use crate::inbox::news::{News, NewsSender};
-use crate::inbox::pending::Applied;
-use crate::inbox::pending::{Answer, Waiter};
+use crate::error::{Fatal, Unknown, catch_panic, is_disk_full_error};
+use crate::inbox::pending::{Answer, Applied, Waiter};
+use crate::inbox::worker_result::{ResultSender, WorkerResult};
 use crate::saved_state::{self, Captured};
-use crate::state_lock::{StateLock, Writing};
-use restore::restore;
+use crate::state_lock::{StateLock, StateWriteGuard};
 
 mod restore;
 
@@ -60,14 +59,14 @@ impl<S: StateMachine> Machine<S> {
         store: &SnapshotStore,
         snapshot: Option<&Snapshot>,
     ) -> Result<Self, Fatal> {
-        let saved = catching("saved", || state.try_saved())?.map_err(Fatal::State)?;
+        let saved = catch_panic("saved", || state.try_saved())?.map_err(Fatal::State)?;
         let latest = snapshot.map_or(Timestamp(0), |snapshot| snapshot.base.timestamp);
         let Some(snapshot) = snapshot else { return Ok(Self { state, applied: saved, latest }) };
         let applied = snapshot.base.position;
         if applied.index > saved.index {
             return Ok(Self { state: restore(&state, store, snapshot, None)?, applied, latest });
         }
-        check_log(applied, saved).map_err(Fatal::State)?;
+        check_state_matches_log(applied, saved).map_err(Fatal::State)?;
         Ok(Self { state, applied: saved, latest })
     }
 
@@ -88,7 +87,7 @@ struct Batch {
 
 impl Batch {
     /// Skips entries that a later snapshot contains. Their proposers do not learn the responses.
-    fn leave_out(self) {
+    fn skip(self) {
         for (_, waiter) in self.waiters {
             waiter.answer(Err(Unknown::LeadershipLost.into()));
         }
@@ -112,7 +111,7 @@ enum Job {
 
 /// How far the id of the cluster has got on its way into the files of the state machine.
 #[derive(Clone, Copy, Debug)]
-enum ClusterId {
+enum ClusterIdState {
     Unknown,
     /// The node may have it from its leader, before its log does.
     Known(DirectoryId),
@@ -120,7 +119,7 @@ enum ClusterId {
 }
 
 /// The driver's access to a state machine of any type.
-trait ApplyQuick: Send + Sync {
+trait InlineApply: Send + Sync {
     /// Applies the batch if that takes only a moment. Returns what is left to do for the thread.
     fn apply_quick(&self, batch: Batch) -> Option<Job>;
 }
@@ -142,26 +141,26 @@ pub(crate) struct ApplyQueue {
     unfinished: Arc<AtomicUsize>,
     lacks_room: Arc<AtomicBool>,
     /// Weak, so that the applier's channels close when the thread ends.
-    applier: Weak<dyn ApplyQuick>,
-    cluster: ClusterId,
+    applier: Weak<dyn InlineApply>,
+    cluster: ClusterIdState,
 }
 
 impl ApplyQueue {
     /// Passes the id of the cluster on to the state machine. Call this before the entries or the
     /// snapshot of the same turn, so that they never reach the files of another cluster.
-    pub(crate) fn follow_cluster(&mut self, node: &Node) {
-        if let ClusterId::Unknown = self.cluster
+    pub(crate) fn propagate_cluster_id(&mut self, node: &Node) {
+        if let ClusterIdState::Unknown = self.cluster
             && let Some(cluster) = node.cluster_id()
         {
             self.send(Job::CheckCluster(cluster));
-            self.cluster = ClusterId::Known(cluster);
+            self.cluster = ClusterIdState::Known(cluster);
         }
         // The next start compares the files with the log, so the log must get the id first.
-        if let ClusterId::Known(cluster) = self.cluster
+        if let ClusterIdState::Known(cluster) = self.cluster
             && saved_state::is_in_durable_log(cluster, node)
         {
             self.send(Job::SaveCluster(cluster));
-            self.cluster = ClusterId::Saved;
+            self.cluster = ClusterIdState::Saved;
         }
     }
 
@@ -184,11 +183,11 @@ impl ApplyQueue {
     }
 
     /// Whether the state machine waits for room on its disk.
-    pub(crate) fn lacks_room(&self) -> bool {
+    pub(crate) fn is_disk_full(&self) -> bool {
         self.lacks_room.load(Ordering::Relaxed)
     }
 
-    /// Captures the state after all pushed entries; the result arrives as [`News::Captured`].
+    /// Captures the state after all pushed entries; the result arrives as [`WorkerResult::Captured`].
     pub(crate) fn capture(&self) {
         self.send(Job::Capture);
     }
@@ -220,11 +219,11 @@ pub(crate) struct Applier<S> {
     pub(crate) machine: Arc<StateLock<Machine<S>>>,
     /// Publishes the last applied index; closed when the thread ends, also by a panic.
     pub(crate) applied: watch::Sender<LogIndex>,
-    pub(crate) news: NewsSender,
+    pub(crate) news: ResultSender,
     pub(crate) seconds: Histogram,
 }
 
-impl<S: StateMachine> ApplyQuick for Applier<S> {
+impl<S: StateMachine> InlineApply for Applier<S> {
     fn apply_quick(&self, mut batch: Batch) -> Option<Job> {
         let is_quick =
             |entry: &Entry| matches!(&entry.payload, Payload::Command(it) if S::is_quick(it));
@@ -237,7 +236,7 @@ impl<S: StateMachine> ApplyQuick for Applier<S> {
                 let begin = Instant::now();
                 let done = apply_locked(machine, &batch.entries, &mut batch.waiters, &self.applied);
                 self.seconds.record(begin.elapsed());
-                if !done.as_ref().is_err_and(Fatal::is_no_room) {
+                if !done.as_ref().is_err_and(Fatal::is_disk_full) {
                     return done.err().map(Job::Fail);
                 }
             }
@@ -256,13 +255,13 @@ impl<S: StateMachine> Applier<S> {
         let [stopping, lacks_room] = <[Arc<AtomicBool>; 2]>::default();
         let [awaited, unfinished] = <[Arc<AtomicUsize>; 2]>::default();
         let shared = (Arc::clone(&stopping), Arc::clone(&awaited), Arc::clone(&unfinished));
-        let room = Room { id: self.id, is_lacking: Arc::clone(&lacks_room), woken };
+        let room = DiskFullRetry { id: self.id, is_lacking: Arc::clone(&lacks_room), woken };
         let this = Arc::new(self);
         let applier = Arc::downgrade(&this);
         let thread = thread::spawn(format!("apply-{}", this.id), move || {
             let (stopping, awaited, unfinished) = shared;
             if let Err(fatal) = this.run(&queue, &room, &stopping, &awaited, &unfinished) {
-                let _ = blocking_send(&this.news, News::Failed(fatal)); // The driver may have ended.
+                let _ = blocking_send(&this.news, WorkerResult::Failed(fatal)); // The driver may have ended.
             }
         })?;
         Ok(ApplyQueue {
@@ -274,7 +273,7 @@ impl<S: StateMachine> Applier<S> {
             unfinished,
             lacks_room,
             applier,
-            cluster: ClusterId::Unknown,
+            cluster: ClusterIdState::Unknown,
         })
     }
 
@@ -282,7 +281,7 @@ impl<S: StateMachine> Applier<S> {
     fn run(
         &self,
         queue: &mpsc::Receiver<Job>,
-        room: &Room,
+        room: &DiskFullRetry,
         stopping: &AtomicBool,
         awaited: &AtomicUsize,
         unfinished: &AtomicUsize,
@@ -302,19 +301,19 @@ impl<S: StateMachine> Applier<S> {
                         && stopping.load(Ordering::Acquire)
                         && awaited.load(Ordering::Relaxed) == 0;
                     if is_behind {
-                        batch.leave_out();
+                        batch.skip();
                     } else {
                         let begin = Instant::now();
                         let apply = || apply_batch(&self.machine, &mut batch, &self.applied);
-                        is_behind = room.wait_for(apply)?.is_none();
+                        is_behind = room.retry(apply)?.is_none();
                         self.seconds.record(begin.elapsed());
                     }
                 }
                 Job::Capture => self.capture()?,
                 Job::Restore(snapshot, store) => {
                     let restore = || self.restore(&snapshot, &store, stopping);
-                    is_behind = room.wait_for(restore)? != Some(true);
-                    room.wait_for(|| cluster.map_or(Ok(()), |own| self.save_cluster(own)))?;
+                    is_behind = room.retry(restore)? != Some(true);
+                    room.retry(|| cluster.map_or(Ok(()), |own| self.save_cluster(own)))?;
                 }
                 Job::CheckCluster(own) => {
                     saved_state::check_cluster(self.saved_cluster()?, Some(own))
@@ -322,7 +321,7 @@ impl<S: StateMachine> Applier<S> {
                 }
                 Job::SaveCluster(own) => {
                     cluster = Some(own);
-                    room.wait_for(|| self.save_cluster(own))?;
+                    room.retry(|| self.save_cluster(own))?;
                 }
                 Job::Fail(fatal) => return Err(fatal),
             }
@@ -333,7 +332,7 @@ impl<S: StateMachine> Applier<S> {
         Ok(())
     }
 
-    fn position(&self) -> LogPosition {
+    fn applied_position(&self) -> LogPosition {
         self.machine.blocking_read().applied
     }
 
@@ -346,16 +345,16 @@ impl<S: StateMachine> Applier<S> {
             return Ok(());
         }
         let save = || self.machine.blocking_write().state.save_cluster(cluster);
-        catching("save_cluster", save)?.map_err(Fatal::State)
+        catch_panic("save_cluster", save)?.map_err(Fatal::State)
     }
 
     fn capture(&self) -> Result<(), Fatal> {
         // The driver applies nothing while this job is unfinished, so a read lock is enough.
         let machine = self.machine.blocking_read();
-        let (index, capture) = (machine.applied.index, Captured::of(&machine.state)?);
+        let (index, capture) = (machine.applied.index, Captured::from_state(&machine.state)?);
         drop(machine);
         // Fails only if the driver has ended, and then the capture is not needed.
-        let _ = blocking_send(&self.news, News::Captured(index, capture));
+        let _ = blocking_send(&self.news, WorkerResult::Captured(index, capture));
         Ok(())
     }
 
@@ -367,10 +366,10 @@ impl<S: StateMachine> Applier<S> {
         stopping: &AtomicBool,
     ) -> Result<bool, Fatal> {
         let (applied, latest) = (snapshot.base.position, snapshot.base.timestamp);
-        let saved = self.position();
+        let saved = self.applied_position();
         if saved.index >= applied.index {
             // The state machine has it on its own disk.
-            check_log(applied, saved).map_err(Fatal::State)?;
+            check_state_matches_log(applied, saved).map_err(Fatal::State)?;
             self.machine.blocking_write().latest = latest;
             self.applied.send_replace(applied.index);
             return Ok(true);
@@ -398,20 +397,20 @@ impl<S: StateMachine> Applier<S> {
 }
 
 /// Whether the state machine has room on its disk.
-struct Room {
+struct DiskFullRetry {
     id: NodeId,
     is_lacking: Arc<AtomicBool>,
     /// Closed when the node stops.
     woken: mpsc::Receiver<()>,
 }
 
-impl Room {
+impl DiskFullRetry {
     /// Repeats `work` while it fails with [`NoRoom`]. `None` if the node stops first.
-    fn wait_for<T>(&self, mut work: impl FnMut() -> Result<T, Fatal>) -> Result<Option<T>, Fatal> {
+    fn retry<T>(&self, mut work: impl FnMut() -> Result<T, Fatal>) -> Result<Option<T>, Fatal> {
         let (node, mut pause) = (self.id, NO_ROOM_PAUSES.0);
         let done = loop {
             match work() {
-                Err(error) if error.is_no_room() => {}
+                Err(error) if error.is_disk_full() => {}
                 done => break done?,
             }
             if !self.is_lacking.swap(true, Ordering::Relaxed) {
@@ -444,7 +443,7 @@ fn apply_batch<S: StateMachine>(
     }
     for entry in &entries[..done] {
         // The state machine had this entry on its own disk when the node started.
-        check_log(entry.position(), saved).map_err(Fatal::State)?;
+        check_state_matches_log(entry.position(), saved).map_err(Fatal::State)?;
         applied.send_replace(entry.index);
     }
     let outcome = entries[done..].chunks(ENTRIES_PER_LOCK).try_for_each(|some| {
@@ -456,7 +455,7 @@ fn apply_batch<S: StateMachine>(
 
 /// Applies the entries, releases the lock, and answers their proposers if all are saved.
 fn apply_locked<S: StateMachine>(
-    mut machine: Writing<'_, Machine<S>>,
+    mut machine: StateWriteGuard<'_, Machine<S>>,
     entries: &[Entry],
     waiters: &mut VecDeque<(LogIndex, Waiter)>,
     applied: &watch::Sender<LogIndex>,
@@ -471,20 +470,20 @@ fn apply_locked<S: StateMachine>(
         }
         let response = match apply_entry(&mut machine.state, entry) {
             Ok(response) => response,
-            Err(error) => return Err(give_up(machine, error)),
+            Err(error) => return Err(fail_batch(machine, error)),
         };
         (now, latest) = (position, entry.timestamp);
         if waiters.get(answers.len()).is_some_and(|(index, _)| *index == position.index) {
-            answers.push(answer(position, response));
+            answers.push(proposal_result(position, response));
         }
     }
     // The closure owns the lock, so that a panic poisons it.
-    catching("end_batch", move || match machine.state.end_batch(now) {
+    catch_panic("end_batch", move || match machine.state.end_batch(now) {
         Ok(()) => {
             (machine.applied, machine.latest) = (now, latest);
             Ok(())
         }
-        Err(error) => Err(give_up(machine, error)),
+        Err(error) => Err(fail_batch(machine, error)),
     })??;
     let answers = waiters.drain(..answers.len()).map(|(_, waiter)| waiter).zip(answers);
     // A caller may read from this node as soon as it gets its answer, so the state must be
@@ -497,15 +496,15 @@ fn apply_locked<S: StateMachine>(
 }
 
 /// Keeps readers from a batch that is half applied.
-fn give_up<S>(machine: Writing<'_, Machine<S>>, error: io::Error) -> Fatal {
-    if !is_no_room(&error) {
-        machine.fail();
+fn fail_batch<S>(machine: StateWriteGuard<'_, Machine<S>>, error: io::Error) -> Fatal {
+    if !is_disk_full_error(&error) {
+        machine.poison();
     }
     Fatal::State(error)
 }
 
 /// Checks that the state on disk, as of `saved`, can be from the log with this earlier entry.
-fn check_log(entry: LogPosition, saved: LogPosition) -> io::Result<()> {
+fn check_state_matches_log(entry: LogPosition, saved: LogPosition) -> io::Result<()> {
     if entry.index < saved.index && entry.term <= saved.term || entry == saved {
         return Ok(());
     }
@@ -522,7 +521,7 @@ fn apply_entry<S: StateMachine>(state: &mut S, entry: &Entry) -> io::Result<Byte
     }
 }
 
-fn answer(position: LogPosition, response: Bytes) -> Answer {
+fn proposal_result(position: LogPosition, response: Bytes) -> Answer {
     if response.len() > RESPONSE_BYTES_MAX {
         // The limit is the same wherever the command was proposed, although only forwarded
         // responses need it.

@@ -10,7 +10,7 @@ use raft_core::{
 use super::Driver;
 use crate::error::Fatal;
 use crate::links::handshake::{Refusal, Refused};
-use crate::links::peer::Answer;
+use crate::links::peer::HandshakeResult;
 use crate::status::Joining;
 
 /// How often the answers of the peers are looked at, while the log is empty and after that.
@@ -79,18 +79,18 @@ impl Driver {
     }
 
     /// Decides by the answers of the peers whether this node may campaign, or has to stop.
-    pub(super) fn consult_peers(&mut self, now: Moment) -> Result<(), Fatal> {
+    pub(super) fn poll_bootstrap(&mut self, now: Moment) -> Result<(), Fatal> {
         if now < self.bootstrap.due {
             return Ok(());
         }
         let status = self.node.status();
         let members = &status.membership;
         // A voter whose directory the log names is known to be of this cluster, whatever it says.
-        let mut answers = self.links.answers();
+        let mut answers = self.links.handshake_results();
         answers.retain(|(id, _)| members.is_voter(*id) && members.directory(*id).is_none());
         if status.last == LogPosition::ZERO && self.bootstrap.began_empty {
             self.bootstrap.due = now.after(EMPTY_INTERVAL);
-            return self.wait_for_cluster(now, members, &answers);
+            return self.await_bootstrap_peers(now, members, &answers);
         }
         self.bootstrap.abstains = false;
         self.publisher.set_joining(None);
@@ -104,34 +104,36 @@ impl Driver {
             return Ok(());
         }
         self.bootstrap.due = now.after(LATER_INTERVAL);
-        self.stop_if_disowned(members, &answers)
+        self.stop_if_foreign_cluster(members, &answers)
     }
 
     /// Keeps an empty node from campaigning until all initial members are there or the bootstrap
     /// timeout is over, and for as long as a peer has a cluster.
-    fn wait_for_cluster(
+    fn await_bootstrap_peers(
         &mut self,
         now: Moment,
         members: &Membership,
-        answers: &[(NodeId, Answer)],
+        answers: &[(NodeId, HandshakeResult)],
     ) -> Result<(), Fatal> {
         let (own, group) = (self.identity.id, self.group);
-        let joining = self.joining(members, answers);
+        let joining = self.join_reason(members, answers);
         if self.publisher.set_joining(joining) && joining.is_some() {
             tracing::warn!(target: "raft_grpc::driver::members", node = %own, "waits to be added to the cluster of its peers");
         }
         let has_cluster = joining.is_some() || answers.iter().any(|(_, it)| it.has_cluster(group));
-        let disagrees = refusals(answers).find(|(_, refused)| refused.is_other_founders());
+        let disagrees = refusals(answers).find(|(_, refused)| refused.is_bootstrap_mismatch());
         if let Some((by, refused)) = disagrees.filter(|_| !has_cluster)
             && now >= self.bootstrap.started.after(DISAGREEMENT_GRACE)
         {
             return Err(Fatal::NoFounder { by, why: refused.why.clone() });
         }
-        let is_asking = answers.iter().any(|(_, answer)| matches!(answer, Answer::Pending));
+        let is_asking =
+            answers.iter().any(|(_, answer)| matches!(answer, HandshakeResult::Pending));
         let Bootstrap { wait, patience, abstains, .. } = &mut self.bootstrap;
         *abstains = has_cluster || is_asking || disagrees.is_some();
         let is_new = wait.is_new();
-        let founds = |id| answers.iter().any(|(peer, answer)| *peer == id && answer.is_empty());
+        let founds =
+            |id| answers.iter().any(|(peer, answer)| *peer == id && answer.has_empty_log());
         // A host that has run other groups has met its peers before.
         let is_founder = self.identity.admission().is_founder();
         let from = if is_founder { wait.look(now, own, members, founds) } else { now };
@@ -144,12 +146,16 @@ impl Driver {
     }
 
     /// The reason why this empty node has to be added, if it has to.
-    fn joining(&self, members: &Membership, answers: &[(NodeId, Answer)]) -> Option<Joining> {
+    fn join_reason(
+        &self,
+        members: &Membership,
+        answers: &[(NodeId, HandshakeResult)],
+    ) -> Option<Joining> {
         // A caller counts only for a node without peers to ask: it may have an outdated address.
         let has_peers = !answers.is_empty() && !self.bootstrap.joined;
         let is_displaced = !has_peers && self.identity.displaced_by.get().is_some();
         let mut excluded = refusals(answers)
-            .filter(|(_, it)| it.ends_founder && !it.is_other_founders())
+            .filter(|(_, it)| it.ends_founder && !it.is_bootstrap_mismatch())
             .peekable();
         let is_excluded = self.bootstrap.joined
             || !members.contains(self.identity.id)
@@ -161,10 +167,10 @@ impl Driver {
     }
 
     /// Stops a node that has bootstrapped, or was restored, beside the cluster of its peers.
-    fn stop_if_disowned(
+    fn stop_if_foreign_cluster(
         &self,
         members: &Membership,
-        answers: &[(NodeId, Answer)],
+        answers: &[(NodeId, HandshakeResult)],
     ) -> Result<(), Fatal> {
         let is_alone = members.voters() == [self.identity.id];
         let caller = self.identity.displaced_by.get().copied().filter(|_| is_alone);
@@ -180,9 +186,9 @@ impl Driver {
     }
 }
 
-fn refusals(answers: &[(NodeId, Answer)]) -> impl Iterator<Item = (NodeId, &Refused)> {
+fn refusals(answers: &[(NodeId, HandshakeResult)]) -> impl Iterator<Item = (NodeId, &Refused)> {
     answers.iter().filter_map(|(id, answer)| match answer {
-        Answer::Refused(refused) => Some((*id, refused)),
+        HandshakeResult::Refused(refused) => Some((*id, refused)),
         _ => None,
     })
 }

@@ -30,7 +30,7 @@ const SEARCH_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The free space of the log, here and at the peers.
 #[derive(Debug, Default)]
-pub(crate) struct FullDisk {
+pub(crate) struct DiskSpace {
     /// Shared with the links, which send it to the peers.
     is_full: Arc<AtomicBool>,
     /// How many bytes the log can still take in this turn.
@@ -44,7 +44,7 @@ pub(crate) struct FullDisk {
     transfer_due: Option<Moment>,
 }
 
-impl FullDisk {
+impl DiskSpace {
     /// Creates the state for a log with segments of this size.
     pub(crate) fn new(segment_bytes: u64) -> Self {
         Self { segment_bytes, ..Self::default() }
@@ -52,7 +52,7 @@ impl FullDisk {
 
     /// Reads the log's free space at the beginning of a turn. A state machine without room counts
     /// as a full log: entries that it cannot apply would pile up in memory.
-    pub(crate) fn observe(&mut self, wal: &Wal, state_lacks_room: bool) {
+    pub(crate) fn refresh(&mut self, wal: &Wal, state_lacks_room: bool) {
         self.begin_turn(if state_lacks_room { Space::Low } else { wal.space() }, wal.room_bytes());
     }
 
@@ -63,8 +63,8 @@ impl FullDisk {
 
     /// Whether proposals should wait in their queue until the next segment is prepared. False if
     /// the disk is full: then they are refused.
-    pub(crate) fn is_short_of_room(&self) -> bool {
-        !self.is_full() && self.room < self.moderate_bytes()
+    pub(crate) fn is_low_on_space(&self) -> bool {
+        !self.is_full() && self.room < self.normal_batch_bytes_max()
     }
 
     /// Whether the disk is full.
@@ -73,14 +73,14 @@ impl FullDisk {
     }
 
     /// Shares [`is_full`](Self::is_full) with other tasks.
-    pub(crate) fn flag(&self) -> Arc<AtomicBool> {
+    pub(crate) fn shared_flag(&self) -> Arc<AtomicBool> {
         Arc::clone(&self.is_full)
     }
 
     /// Whether the log has space for these commands.
-    pub(crate) fn admits_commands(&mut self, commands: &[Bytes]) -> bool {
+    pub(crate) fn try_reserve_commands(&mut self, commands: &[Bytes]) -> bool {
         let bytes = |command: &Bytes| command.len() as u64 + ENTRY_BYTES;
-        self.take(BATCH_BYTES + commands.iter().map(bytes).sum::<u64>())
+        self.try_reserve(BATCH_BYTES + commands.iter().map(bytes).sum::<u64>())
     }
 
     /// Whether the node may receive this message now.
@@ -89,19 +89,19 @@ impl FullDisk {
         let is_command = |entry: &Entry| matches!(entry.payload, Payload::Command(_));
         match &envelope.message {
             Message::AppendEntries { entries, .. } if entries.iter().any(is_command) => {
-                self.take(BATCH_BYTES + Wal::bytes_of(entries))
+                self.try_reserve(BATCH_BYTES + Wal::bytes_of(entries))
             }
             _ => true,
         }
     }
 
-    fn take(&mut self, bytes: u64) -> bool {
+    fn try_reserve(&mut self, bytes: u64) -> bool {
         if self.is_full() {
             return false;
         }
         // A larger batch may never fit beside the headers and the reserve, so it gets its own
         // segment.
-        if bytes > self.moderate_bytes() {
+        if bytes > self.normal_batch_bytes_max() {
             return true;
         }
         let left = self.room.checked_sub(bytes);
@@ -110,11 +110,11 @@ impl FullDisk {
     }
 
     /// A batch of this size fits into a new segment, however small segments are.
-    fn moderate_bytes(&self) -> u64 {
+    fn normal_batch_bytes_max(&self) -> u64 {
         self.segment_bytes / 4
     }
 
-    pub(crate) fn note_peer(&mut self, peer: NodeId, is_full: bool) {
+    pub(crate) fn set_peer_full(&mut self, peer: NodeId, is_full: bool) {
         if is_full {
             self.full_peers.insert(peer);
         } else {
@@ -159,7 +159,7 @@ mod tests {
 
     use super::*;
 
-    fn append(count: u64) -> Envelope {
+    fn append_entries(count: u64) -> Envelope {
         let entry = |index| Entry {
             index: LogIndex(index),
             term: Term(1),
@@ -185,21 +185,21 @@ mod tests {
     }
 
     #[test]
-    fn only_commands_are_kept_out() {
-        let mut disk = FullDisk::new(64 << 10);
+    fn full_disk_rejects_commands_but_admits_heartbeats() {
+        let mut disk = DiskSpace::new(64 << 10);
         let command = [Bytes::from_static(b"x")];
         disk.begin_turn(Space::Ample, 32 << 10);
-        assert!(disk.admits(&append(1)) && disk.admits_commands(&command));
-        assert!(!disk.is_short_of_room());
+        assert!(disk.admits(&append_entries(1)) && disk.try_reserve_commands(&command));
+        assert!(!disk.is_low_on_space());
         disk.begin_turn(Space::Low, 32 << 10);
-        assert!(!disk.admits(&append(1)) && disk.admits(&append(0)));
-        assert!(!disk.admits_commands(&command) && !disk.is_short_of_room());
+        assert!(!disk.admits(&append_entries(1)) && disk.admits(&append_entries(0)));
+        assert!(!disk.try_reserve_commands(&command) && !disk.is_low_on_space());
         disk.begin_turn(Space::Ample, 32 << 10);
-        assert!(disk.admits(&append(1)));
+        assert!(disk.admits(&append_entries(1)));
     }
 
     #[test]
-    fn whatever_its_length_a_command_finds_its_way_into_an_empty_log() {
+    fn empty_log_admits_commands_of_any_length() {
         for segment_bytes in [16 << 10, 20 << 10, 32 << 10, 64 << 10, 1 << 20] {
             let node = NodeId::new(1).unwrap();
             let membership = Membership::new([node]).unwrap();
@@ -207,24 +207,24 @@ mod tests {
             config.segment_bytes = segment_bytes;
             let disk = Arc::new(SimDisk::new(1).for_this_life());
             let wal = Wal::open_on(disk, config, |_| {}).unwrap().wal;
-            let mut full_disk = FullDisk::new(segment_bytes);
+            let mut full_disk = DiskSpace::new(segment_bytes);
             for bytes in (0..segment_bytes as usize).step_by(100) {
-                full_disk.observe(&wal, false);
+                full_disk.refresh(&wal, false);
                 let command = [Bytes::from(vec![0; bytes])];
-                assert!(full_disk.admits_commands(&command), "{bytes} in {segment_bytes}");
+                assert!(full_disk.try_reserve_commands(&command), "{bytes} in {segment_bytes}");
             }
         }
     }
 
     #[test]
-    fn a_turn_takes_no_more_than_there_is_room_for() {
-        let mut disk = FullDisk::new(64 << 10);
+    fn admitted_bytes_per_turn_are_limited_by_free_space() {
+        let mut disk = DiskSpace::new(64 << 10);
         disk.begin_turn(Space::Ample, 10 << 10);
-        assert!(disk.is_short_of_room());
-        let taken = (0..).take_while(|_| disk.admits(&append(10))).count();
+        assert!(disk.is_low_on_space());
+        let taken = (0..).take_while(|_| disk.admits(&append_entries(10))).count();
         assert!((2..10).contains(&taken), "{taken}");
-        assert!(disk.admits(&append(0)), "heartbeats always");
+        assert!(disk.admits(&append_entries(0)), "heartbeats always");
         let large = [Bytes::from(vec![0; 40 << 10])];
-        assert!(disk.admits_commands(&large), "or it would never get in");
+        assert!(disk.try_reserve_commands(&large), "or it would never get in");
     }
 }

@@ -15,13 +15,13 @@ impl Driver {
     /// Records the directories of the members, and the cluster, in the log. From then on every node
     /// with the log can distinguish a member from one that has lost its disk, and this cluster from
     /// another. A single node is recorded when it adds others.
-    pub(super) fn name_members(&mut self, now: Moment) {
+    pub(super) fn record_directory_ids(&mut self, now: Moment) {
         if now < self.state.naming_due || self.node.role().0 != RoleKind::Leader {
             return;
         }
         self.state.naming_due = now.after(NAMING_INTERVAL);
         let status = self.node.status();
-        let named = self.named(&status.membership, &status.membership);
+        let named = self.with_directory_ids(&status.membership, &status.membership);
         if named != status.membership && named.nodes().nth(1).is_some() {
             let expected = Some(status.membership_index);
             // If the change is refused now, the next check is soon.
@@ -31,24 +31,28 @@ impl Driver {
 
     /// The `target` of a change from `members`, with the cluster id and the directory ids that can
     /// be recorded now.
-    pub(super) fn named(&self, members: &Membership, target: &Membership) -> Membership {
-        match self.older_member(members) {
+    pub(super) fn with_directory_ids(
+        &self,
+        members: &Membership,
+        target: &Membership,
+    ) -> Membership {
+        match self.outdated_member(members) {
             Some(_) => target.clone(),
-            None => self.identity.name(target, self.node.cluster_id()),
+            None => self.identity.add_directory_ids(target, self.node.cluster_id()),
         }
     }
 
     /// A member that may run an older release. If that release wrote the log, a leader records the
     /// cluster id only when it sees all voters upgraded: no node can then drop the id and choose
     /// another.
-    pub(super) fn older_member(&self, members: &Membership) -> Option<NodeId> {
+    pub(super) fn outdated_member(&self, members: &Membership) -> Option<NodeId> {
         let is_upgrade = members.cluster().is_none() && !self.bootstrap.began_empty;
-        self.identity.older_member(members, is_upgrade)
+        self.identity.outdated_member(members, is_upgrade)
     }
 }
 
 /// Applies a change of members to the connections: which nodes may connect, and which are called.
-pub(super) fn follow_members(
+pub(super) fn update_connections(
     group: GroupId,
     event: &Event,
     node: &Node,
@@ -57,20 +61,20 @@ pub(super) fn follow_members(
 ) {
     match event {
         Event::MembershipChanged { index, membership } => {
-            identity.on_members(group, membership, *index);
-            links.follow(group, membership);
+            identity.on_membership(group, membership, *index);
+            links.set_members(group, membership);
         }
         Event::SnapshotInstalled { .. } => {
             let status = node.status();
             identity.on_snapshot(group, &status.membership, status.membership_index);
-            links.follow(group, &status.membership);
+            links.set_members(group, &status.membership);
         }
         Event::Role { role, term, .. } => {
             identity.admission().on_term(group, *term);
             // The next leader may get another address for a newcomer.
             if *role == RoleKind::Follower {
                 let members = node.status().membership;
-                identity.book.retain_given(|id| !members.contains(id));
+                identity.book.retain_operator_addresses(|id| !members.contains(id));
             }
         }
         Event::Committed { index } => identity.on_committed(group, *index),

@@ -8,16 +8,16 @@ use crate::error::NotApplied;
 use crate::inbox::Read;
 use crate::inbox::packing::pack;
 use crate::inbox::pending::{Failure, Proposal, ReadFailure, Waiter, answer_reads};
-use crate::queue::Weigh;
+use crate::queue::ByteSize;
 use crate::trail;
 
-/// How many bytes go into one call of [`Node::propose`](raft_core::Node::propose), which accepts
+/// How many bytes go into one call of [`Node::propose_queued`](raft_core::Node::propose), which accepts
 /// all commands or none.
 const PROPOSE_BYTES: u64 = 1 << 20;
 
 impl Driver {
     /// Proposes all queued commands in one batch, or in a few if they are large.
-    pub(super) fn propose(&mut self, now: Moment, queued: &mut Vec<Proposal>) {
+    pub(super) fn propose_queued(&mut self, now: Moment, queued: &mut Vec<Proposal>) {
         let mut commands = Vec::with_capacity(queued.len());
         let mut waiters = Vec::with_capacity(queued.len());
         let mut bytes = 0;
@@ -32,19 +32,19 @@ impl Driver {
             waiters.push((waiter, size));
             if bytes >= PROPOSE_BYTES {
                 let together = (std::mem::take(&mut commands), std::mem::take(&mut waiters));
-                self.propose_together(now, together.0, together.1);
+                self.propose_batch(now, together.0, together.1);
                 bytes = 0;
             }
         }
         if !commands.is_empty() {
-            self.propose_together(now, commands, waiters);
+            self.propose_batch(now, commands, waiters);
         }
     }
 
-    fn propose_together(&mut self, now: Moment, commands: Vec<Bytes>, waiters: Vec<(Waiter, u64)>) {
+    fn propose_batch(&mut self, now: Moment, commands: Vec<Bytes>, waiters: Vec<(Waiter, u64)>) {
         let why: Failure = match self.try_propose(now, commands) {
             Ok(proposed) => {
-                trail::proposed(self.publisher.id(), &proposed);
+                trail::log_proposed(self.publisher.id(), &proposed);
                 return self.state.proposals.register(proposed, waiters);
             }
             Err(why) => why,
@@ -56,7 +56,7 @@ impl Driver {
 
     fn try_propose(&mut self, now: Moment, mut commands: Vec<Bytes>) -> Result<Proposed, Failure> {
         let leads = self.node.role().0 == RoleKind::Leader;
-        if leads && !self.state.full_disk.admits_commands(&commands) {
+        if leads && !self.state.full_disk.try_reserve_commands(&commands) {
             return Err(match self.node.status().transferring_to {
                 Some(to) => Failure::NotLeader { hint: Some(to) },
                 None if self.state.full_disk.is_full() => NotApplied::DiskFull.into(),
@@ -79,11 +79,11 @@ impl Driver {
     }
 
     /// Starts all queued reads. Those with the same consistency share one request to the leader.
-    pub(super) fn read(&mut self, now: Moment, queued: &mut Vec<Read>) {
+    pub(super) fn start_reads(&mut self, now: Moment, queued: &mut Vec<Read>) {
         if queued.is_empty() {
             return;
         }
-        if !self.state.reads.has_room(queued.len()) {
+        if !self.state.reads.has_capacity(queued.len()) {
             let waiters = queued.drain(..).map(|read| read.waiter).collect();
             return answer_reads(waiters, Err(ReadFailure::Busy));
         }

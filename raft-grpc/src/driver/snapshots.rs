@@ -3,9 +3,8 @@
 //! results.
 
 use std::io::{self, BufWriter, Write as _};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::mpsc as std_mpsc;
+use std::sync::{Arc, mpsc as std_mpsc};
 use std::time::Duration;
 
 use raft_core::{ChunkOrder, Incoming, Input, LogBase, LogIndex, Node, NodeId, Snapshot};
@@ -14,8 +13,8 @@ use raft_wal::{SnapshotStore, SnapshotWriter, WalError};
 use tokio::time::Instant;
 
 use crate::driver::apply::ApplyQueue;
-use crate::error::{Fatal, catching};
-use crate::inbox::news::{News, NewsSender};
+use crate::error::{Fatal, catch_panic};
+use crate::inbox::worker_result::{ResultSender, WorkerResult};
 use crate::saved_state::{Captured, MARKER, is_marker};
 use crate::telemetry::meters::snapshot_seconds;
 
@@ -33,9 +32,9 @@ const NO_SPACE_PAUSE: Duration = Duration::from_millis(500);
 pub(crate) struct Snapshots {
     id: NodeId,
     store: SnapshotStore,
-    news: NewsSender,
-    cutting: Cutting,
-    copies: Copies,
+    news: ResultSender,
+    cutting: SnapshotProgress,
+    copies: StateCopies,
     /// Tells the threads to stop.
     cancelled: Arc<AtomicBool>,
     /// `Some` until this is dropped.
@@ -44,7 +43,7 @@ pub(crate) struct Snapshots {
 
 /// The copies of the state for peers, if other snapshots have no content.
 #[derive(Default)]
-struct Copies {
+struct StateCopies {
     /// The requests of the peers that need a copy.
     awaiting: Vec<ChunkOrder>,
     /// Whether the snapshot in progress is a copy.
@@ -54,10 +53,10 @@ struct Copies {
     not_before: Option<Instant>,
 }
 
-impl Copies {
+impl StateCopies {
     /// Exponential backoff: if a peer waits for a copy that was not possible now, delays the next
     /// attempt.
-    fn put_off(&mut self) {
+    fn back_off(&mut self) {
         if self.awaiting.is_empty() {
             return;
         }
@@ -70,11 +69,11 @@ impl Copies {
 const PAUSES: (Duration, Duration) = (Duration::from_secs(5), Duration::from_secs(300));
 
 /// The progress of a new snapshot.
-enum Cutting {
+enum SnapshotProgress {
     /// No snapshot is in progress.
     Idle,
     /// The apply thread was asked to capture the state.
-    Asked,
+    CaptureRequested,
     /// The captured state waits until the node has the log metadata of that index, and has the
     /// entry on its disk.
     Captured(LogIndex, Captured),
@@ -113,7 +112,7 @@ impl Snapshots {
     pub(crate) fn start(
         id: NodeId,
         store: SnapshotStore,
-        news: NewsSender,
+        news: ResultSender,
         bytes_per_second_max: u64,
     ) -> io::Result<Self> {
         let cancelled = Arc::new(AtomicBool::new(false));
@@ -122,10 +121,10 @@ impl Snapshots {
         let reading = Worker::start(format!("snapshots-out-{id}"), move |order| {
             let read = store_to_read.read_chunk(&order);
             if let Ok(Some(bytes)) = &read {
-                pace.wait_for(bytes.len() as u64);
+                pace.throttle(bytes.len() as u64);
             }
-            let read = read.map(|bytes| News::ChunkRead(order, bytes));
-            tell(&news_of_reads, read.map_err(Fatal::Disk));
+            let read = read.map(|bytes| WorkerResult::ChunkRead(order, bytes));
+            send_result(&news_of_reads, read.map_err(Fatal::Disk));
         })?;
         let (store_to_write, news_of_writes) = (store.clone(), news.clone());
         let stopping = Arc::clone(&cancelled);
@@ -137,30 +136,30 @@ impl Snapshots {
             match store_to_write.store(incoming) {
                 Ok(None) => {}
                 Ok(Some((snapshot, held))) => {
-                    tell(&news_of_writes, Ok(News::Held(snapshot, held)));
+                    send_result(&news_of_writes, Ok(WorkerResult::ChunkStored(snapshot, held)));
                 }
                 Err(error) if error.is_no_space() => {
                     tracing::warn!(target: "raft_grpc::snapshots", node = %id, "no room for an \
                         incoming snapshot: {error}");
-                    sleep_unless(&stopping, NO_SPACE_PAUSE);
-                    tell(&news_of_writes, Ok(News::Held(snapshot, 0)));
+                    cancellable_sleep(&stopping, NO_SPACE_PAUSE);
+                    send_result(&news_of_writes, Ok(WorkerResult::ChunkStored(snapshot, 0)));
                 }
-                Err(error) => tell(&news_of_writes, Err(Fatal::Disk(error))),
+                Err(error) => send_result(&news_of_writes, Err(Fatal::Disk(error))),
             }
         })?;
         Ok(Self {
             id,
             store,
             news,
-            cutting: Cutting::Idle,
-            copies: Copies::default(),
+            cutting: SnapshotProgress::Idle,
+            copies: StateCopies::default(),
             cancelled,
             workers: Some((reading, storing)),
         })
     }
 
     /// Sends the node's requests to the threads.
-    pub(crate) fn hand_on(&mut self, chunks: &mut Vec<ChunkOrder>, incoming: &mut Vec<Incoming>) {
+    pub(crate) fn dispatch(&mut self, chunks: &mut Vec<ChunkOrder>, incoming: &mut Vec<Incoming>) {
         let without_content = |order: &mut ChunkOrder| is_marker(order.snapshot);
         self.copies.awaiting.extend(chunks.extract_if(.., without_content));
         if let Some((reading, storing)) = &self.workers {
@@ -170,22 +169,22 @@ impl Snapshots {
     }
 
     /// Starts a snapshot. Returns false if one is in progress already.
-    pub(crate) fn cut(&mut self, apply: &ApplyQueue) -> bool {
-        let is_idle = matches!(self.cutting, Cutting::Idle);
+    pub(crate) fn begin_snapshot(&mut self, apply: &ApplyQueue) -> bool {
+        let is_idle = matches!(self.cutting, SnapshotProgress::Idle);
         if is_idle {
-            self.cutting = Cutting::Asked;
+            self.cutting = SnapshotProgress::CaptureRequested;
             apply.capture();
         }
         is_idle
     }
 
     /// Whether a peer waits for a copy of the state.
-    pub(crate) fn is_awaited(&self) -> bool {
+    pub(crate) fn is_copy_requested(&self) -> bool {
         !self.copies.awaiting.is_empty()
     }
 
     /// Takes the requests of the peers that wait for a copy.
-    pub(crate) fn take_awaiting(&mut self) -> Vec<ChunkOrder> {
+    pub(crate) fn take_copy_requests(&mut self) -> Vec<ChunkOrder> {
         std::mem::take(&mut self.copies.awaiting)
     }
 
@@ -201,42 +200,43 @@ impl Snapshots {
     }
 
     /// Stores the captured state, which is as of this index.
-    pub(crate) fn captured(&mut self, index: LogIndex, capture: Captured) {
-        self.cutting = Cutting::Captured(index, capture);
+    pub(crate) fn on_captured(&mut self, index: LogIndex, capture: Captured) {
+        self.cutting = SnapshotProgress::Captured(index, capture);
     }
 
     /// Starts to write the captured state as soon as the node has the log metadata for it. Call
     /// this after the node was told the applied index. Returns false if the captured state is
     /// discarded.
-    pub(crate) fn go_on(&mut self, node: &Node) -> Result<bool, Fatal> {
-        if !matches!(self.cutting, Cutting::Captured(..)) {
+    pub(crate) fn start_writing(&mut self, node: &Node) -> Result<bool, Fatal> {
+        if !matches!(self.cutting, SnapshotProgress::Captured(..)) {
             return Ok(true);
         }
-        let Cutting::Captured(index, capture) = std::mem::replace(&mut self.cutting, Cutting::Idle)
+        let SnapshotProgress::Captured(index, capture) =
+            std::mem::replace(&mut self.cutting, SnapshotProgress::Idle)
         else {
             return Ok(true);
         };
         let status = node.status();
         if index == LogIndex(0) || index < status.base.index {
-            self.copies.put_off();
+            self.copies.back_off();
             return Ok(false); // Another snapshot has replaced that part of the log.
         }
         let Some(base) = node.snapshot_base(index) else {
-            self.cutting = Cutting::Captured(index, capture); // The disk lacks the entry yet.
+            self.cutting = SnapshotProgress::Captured(index, capture); // The disk lacks the entry yet.
             return Ok(true);
         };
         if !base.membership.contains(self.id) {
             // A joining node knows only its configured members for any index before the entry that
             // adds it.
-            self.copies.put_off();
+            self.copies.back_off();
             return Ok(false);
         }
         // A marker must not replace a copy of the same state, which a peer may be fetching.
         let same = status.snapshot.filter(|held| held.position.index == index);
-        let wants_copy =
-            self.is_awaited() && self.may_copy() || same.is_some_and(|held| !is_marker(held));
+        let wants_copy = self.is_copy_requested() && self.may_copy()
+            || same.is_some_and(|held| !is_marker(held));
         self.copies.in_progress = wants_copy;
-        let job = CutJob {
+        let job = SnapshotJob {
             id: self.id,
             store: self.store.clone(),
             base,
@@ -246,20 +246,20 @@ impl Snapshots {
         };
         let news = self.news.clone();
         let thread = thread::spawn(format!("snapshot-{}", self.id), move || {
-            let cut = catching("its capture", || job.run()).and_then(|cut| cut);
-            tell(&news, cut.map(News::Cut));
+            let cut = catch_panic("its capture", || job.run()).and_then(|cut| cut);
+            send_result(&news, cut.map(WorkerResult::SnapshotTaken));
         });
-        self.cutting = Cutting::Writing(thread.map_err(Fatal::Thread)?);
+        self.cutting = SnapshotProgress::Writing(thread.map_err(Fatal::Thread)?);
         Ok(true)
     }
 
     /// Ends the snapshot, and returns the input for the node.
-    pub(crate) fn cut_ended(&mut self, cut: Option<Snapshot>, node: &Node) -> Option<Input> {
-        self.cutting = Cutting::Idle;
+    pub(crate) fn finish_snapshot(&mut self, cut: Option<Snapshot>, node: &Node) -> Option<Input> {
+        self.cutting = SnapshotProgress::Idle;
         if std::mem::take(&mut self.copies.in_progress) {
             match &cut {
                 Some(_) => (self.copies.pause, self.copies.not_before) = (Duration::ZERO, None),
-                None => self.copies.put_off(),
+                None => self.copies.back_off(),
             }
         }
         let snapshot = cut?;
@@ -278,20 +278,22 @@ impl Drop for Snapshots {
             reading.close();
             storing.close();
         }
-        if let Cutting::Writing(thread) = std::mem::replace(&mut self.cutting, Cutting::Idle) {
+        if let SnapshotProgress::Writing(thread) =
+            std::mem::replace(&mut self.cutting, SnapshotProgress::Idle)
+        {
             let _ = thread.join();
         }
     }
 }
 
-fn tell(news: &NewsSender, outcome: Result<News, Fatal>) {
-    let outcome = outcome.unwrap_or_else(News::Failed);
+fn send_result(news: &ResultSender, outcome: Result<WorkerResult, Fatal>) {
+    let outcome = outcome.unwrap_or_else(WorkerResult::Failed);
     // Fails only if the driver has ended, and then the result is not needed.
     let _ = raft_env::task::blocking_send(news, outcome);
 }
 
 /// The job of writing one snapshot.
-struct CutJob {
+struct SnapshotJob {
     id: NodeId,
     store: SnapshotStore,
     base: LogBase,
@@ -300,12 +302,12 @@ struct CutJob {
     cancelled: Arc<AtomicBool>,
 }
 
-impl CutJob {
+impl SnapshotJob {
     fn run(self) -> Result<Option<Snapshot>, Fatal> {
         let Self { id, store, base, capture, wants_copy, cancelled } = self;
         let (started, position) = (Instant::now(), base.position);
         let (capture, has_state) = match capture.sync(position.index, wants_copy) {
-            Err(error) if error.is_no_room() => {
+            Err(error) if error.is_disk_full() => {
                 tracing::warn!(target: "raft_grpc::snapshots", node = %id, "no snapshot as of {position}, and the log grows: {error}");
                 return Ok(None);
             }
@@ -369,10 +371,10 @@ struct CancellableWriter<'a> {
 impl CancellableWriter<'_> {
     /// Pauses for as long as it has worked, so that the disk and the processor are free for
     /// requests.
-    fn rest(&mut self) {
+    fn throttle(&mut self) {
         let worked = self.worked_since.elapsed();
         if worked >= WORK_AT_ONCE {
-            sleep_unless(self.cancelled, worked);
+            cancellable_sleep(self.cancelled, worked);
             self.worked_since = Instant::now();
         }
     }
@@ -387,7 +389,7 @@ impl io::Write for CancellableWriter<'_> {
         self.start.extend(bytes.iter().take(room));
         match self.writer.write(bytes) {
             Ok(()) => {
-                self.rest();
+                self.throttle();
                 Ok(bytes.len())
             }
             Err(error) => {
@@ -416,17 +418,17 @@ impl RateLimit {
         Self { bytes_per_second_max, free_at: Instant::now(), cancelled }
     }
 
-    fn wait_for(&mut self, bytes: u64) {
+    fn throttle(&mut self, bytes: u64) {
         let now = Instant::now();
         let wait = self.free_at.saturating_duration_since(now);
         let takes = Duration::from_secs_f64(bytes as f64 / self.bytes_per_second_max as f64);
         self.free_at = self.free_at.max(now) + takes;
-        sleep_unless(&self.cancelled, wait);
+        cancellable_sleep(&self.cancelled, wait);
     }
 }
 
 /// Sleeps for `time`, but wakes up soon after `cancelled` is set.
-fn sleep_unless(cancelled: &AtomicBool, time: Duration) {
+fn cancellable_sleep(cancelled: &AtomicBool, time: Duration) {
     const STEP: Duration = Duration::from_millis(20);
     let until = Instant::now() + time;
     while !cancelled.load(Ordering::Relaxed)

@@ -15,10 +15,10 @@ use crate::status::Stall;
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The shortest standstill that counts as a stall.
-const PATIENCE_MIN: Duration = Duration::from_secs(2);
+const STALL_TIMEOUT_MIN: Duration = Duration::from_secs(2);
 
 /// How many election timeouts a stall lasts at least.
-const PATIENCE_TIMEOUTS: u32 = 4;
+const STALL_ELECTION_TIMEOUTS: u32 = 4;
 
 /// How many election timeouts a stalled node waits, so that other candidates come first.
 const HEAD_START_TIMEOUTS: u32 = 2;
@@ -38,8 +38,8 @@ pub(crate) struct Watchdog {
     /// Random jitter, which keeps several stalled nodes from campaigning at the same moment.
     jitter: Duration,
     due: Moment,
-    commit: Option<Standstill>,
-    apply: Option<Standstill>,
+    commit: Option<StuckIndex>,
+    apply: Option<StuckIndex>,
     /// The applied indexes that other nodes have reported since the last check.
     peers_applied: BTreeMap<NodeId, LogIndex>,
     /// When another node was first seen to have applied what this one waits for.
@@ -49,14 +49,14 @@ pub(crate) struct Watchdog {
 
 /// An index that has not moved, though it had a goal.
 #[derive(Clone, Copy, Debug)]
-struct Standstill {
+struct StuckIndex {
     index: LogIndex,
     goal: LogIndex,
     since: Moment,
 }
 
-impl Standstill {
-    fn next(before: Option<Self>, index: LogIndex, goal: LogIndex, now: Moment) -> Option<Self> {
+impl StuckIndex {
+    fn track(before: Option<Self>, index: LogIndex, goal: LogIndex, now: Moment) -> Option<Self> {
         let new = Self { index, goal, since: now };
         (index < goal).then(|| before.filter(|it| it.index == index).unwrap_or(new))
     }
@@ -76,20 +76,20 @@ impl Watchdog {
         }
     }
 
-    pub(super) fn note_applied(&mut self, peer: NodeId, index: LogIndex) {
+    pub(super) fn record_peer_applied(&mut self, peer: NodeId, index: LogIndex) {
         self.peers_applied.insert(peer, index);
     }
 
-    fn head_start(&self) -> Duration {
+    fn campaign_delay(&self) -> Duration {
         self.election_timeout.saturating_mul(HEAD_START_TIMEOUTS)
     }
 
-    fn patience(&self) -> Duration {
-        self.election_timeout.saturating_mul(PATIENCE_TIMEOUTS).max(PATIENCE_MIN)
+    fn stall_timeout(&self) -> Duration {
+        self.election_timeout.saturating_mul(STALL_ELECTION_TIMEOUTS).max(STALL_TIMEOUT_MIN)
     }
 
-    fn has_outlasted_all(&self, standstill: Standstill, now: Moment) -> bool {
-        now.since(standstill.since) >= self.patience().saturating_mul(SHARED_STALL_FACTOR)
+    fn is_long_stall(&self, standstill: StuckIndex, now: Moment) -> bool {
+        now.since(standstill.since) >= self.stall_timeout().saturating_mul(SHARED_STALL_FACTOR)
     }
 
     /// If the state machine hangs: the nodes that have applied what it waits for, the best
@@ -99,7 +99,7 @@ impl Watchdog {
         // A restore shows no progress until it ends.
         let is_restoring = status.snapshot.is_some_and(|it| it.position.index > status.applied);
         let goal = if is_restoring { status.applied } else { status.commit };
-        self.apply = Standstill::next(self.apply, status.applied, goal, now);
+        self.apply = StuckIndex::track(self.apply, status.applied, goal, now);
         let Some(standstill) = self.apply.filter(|it| it.since < now) else {
             self.overtaken_at = None;
             return None;
@@ -110,11 +110,12 @@ impl Watchdog {
         ahead.sort_by_key(|&id| Reverse(matched(id)));
         self.overtaken_at = self.overtaken_at.or((!ahead.is_empty()).then_some(now));
         // An entry may be slow everywhere, so this node gets twice the time that the fastest took.
-        let is_late = |at: Moment| now.since(at) >= self.patience().max(at.since(standstill.since));
+        let is_late =
+            |at: Moment| now.since(at) >= self.stall_timeout().max(at.since(standstill.since));
         if self.overtaken_at.is_some_and(is_late) {
             return Some(ahead);
         }
-        self.has_outlasted_all(standstill, now).then(Vec::new)
+        self.is_long_stall(standstill, now).then(Vec::new)
     }
 
     /// Why the commit index of a leader stands still, if it does.
@@ -125,13 +126,13 @@ impl Watchdog {
         is_stalled: impl Fn(NodeId) -> bool,
     ) -> Option<Stall> {
         let goal = if status.role == RoleKind::Leader { status.last.index } else { status.commit };
-        self.commit = Standstill::next(self.commit, status.commit, goal, now);
-        let standstill = self.commit.filter(|it| now.since(it.since) >= self.patience())?;
+        self.commit = StuckIndex::track(self.commit, status.commit, goal, now);
+        let standstill = self.commit.filter(|it| now.since(it.since) >= self.stall_timeout())?;
         let gets_entries = |id| id == status.id || is_active(status, id) && !is_stalled(id);
         if !status.membership.is_quorum(gets_entries) {
             return Some(Stall::Replication);
         }
-        self.has_outlasted_all(standstill, now).then_some(Stall::Commit)
+        self.is_long_stall(standstill, now).then_some(Stall::Commit)
     }
 
     /// Whether a leader with this stall should step down. The others must be a majority, because a
@@ -145,7 +146,7 @@ impl Watchdog {
             return true;
         }
         // The unheard voters may be down, and each step-down interrupts reads.
-        let is_due = self.has_outlasted_all(standstill, now)
+        let is_due = self.is_long_stall(standstill, now)
             && self.deposed_at.is_none_or(|at| now.since(at) >= PROBATION);
         let stores =
             |id| status.peers.iter().any(|it| it.id == id && it.match_index > status.commit);
@@ -161,7 +162,7 @@ fn is_active(leader: &Status, id: NodeId) -> bool {
 
 impl Driver {
     /// Publishes whether this node makes progress, and has it give way if not.
-    pub(super) fn watch_progress(&mut self, now: Moment) {
+    pub(super) fn run_watchdog(&mut self, now: Moment) {
         if now < self.watchdog.due {
             return;
         }
@@ -171,7 +172,7 @@ impl Driver {
         let stall = self.watchdog.check_commit(now, &status, |id| self.links.was_stalled(id));
         let node = status.id;
         let is_unnamed = self.node.cluster_id().is_none();
-        let older = is_unnamed.then(|| self.older_member(&status.membership)).flatten();
+        let older = is_unnamed.then(|| self.outdated_member(&status.membership)).flatten();
         self.publisher.set_awaits_upgrade(older);
         self.publisher.set_stall(stall.or(ahead.as_ref().map(|_| Stall::Apply)));
 
@@ -192,7 +193,7 @@ impl Driver {
         if self.node.role().0 != RoleKind::Leader && (ahead.is_some() || on_probation.is_some()) {
             let leaderless_from = self.node.led_until().max(on_probation.unwrap_or_default());
             self.node.campaign_from(
-                leaderless_from.after(self.watchdog.head_start()).after(self.watchdog.jitter),
+                leaderless_from.after(self.watchdog.campaign_delay()).after(self.watchdog.jitter),
             );
         }
     }

@@ -15,14 +15,14 @@ use raft_core::{Envelope, GroupId, LogIndex, NodeId, Origin};
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, timeout, timeout_at};
 
-use crate::inbox::pending::{Accepts, Proposal};
+use crate::admin::AdminSender;
+use crate::inbox::pending::{CommandLimits, Proposal};
 use crate::inbox::{Frame, Progress, Senders};
-use crate::orders::Orders;
 use crate::queue::Sender;
 use crate::telemetry::meters::undelivered_messages;
 
 /// How long a stream waits for the full inbox of one group: much less than an election timeout.
-const PATIENCE: Duration = Duration::from_millis(10);
+const INBOX_TIMEOUT: Duration = Duration::from_millis(10);
 
 /// The groups that run here.
 #[derive(Debug, Default)]
@@ -42,21 +42,21 @@ pub(crate) struct GroupEndpoint {
     /// Whether this node's disk is full.
     pub(crate) is_full: Arc<AtomicBool>,
     pub(crate) proposals: Sender<Proposal>,
-    pub(crate) orders: Orders,
-    pub(crate) accepts: Accepts,
+    pub(crate) orders: AdminSender,
+    pub(crate) accepts: CommandLimits,
     /// Whether the inbox had no space for the last messages.
     pub(crate) is_behind: AtomicBool,
 }
 
 impl Groups {
     /// Registers a group that runs here from now on.
-    pub(crate) fn open(&self, group: GroupId, endpoint: GroupEndpoint) {
+    pub(crate) fn register(&self, group: GroupId, endpoint: GroupEndpoint) {
         let mut endpoints = self.endpoints.write().unwrap_or_else(PoisonError::into_inner);
         endpoints.insert(group, Arc::new(endpoint));
     }
 
     /// Removes a group that no longer runs here.
-    pub(crate) fn close(&self, group: GroupId) {
+    pub(crate) fn unregister(&self, group: GroupId) {
         self.endpoints.write().unwrap_or_else(PoisonError::into_inner).remove(&group);
     }
 
@@ -71,7 +71,7 @@ impl Groups {
     }
 
     /// Notifies all groups that the process of a peer has ended.
-    pub(crate) fn tell_gone(&self, peer: NodeId) {
+    pub(crate) fn notify_peer_gone(&self, peer: NodeId) {
         for endpoint in self.endpoints.read().unwrap_or_else(PoisonError::into_inner).values() {
             let _ = endpoint.gone.try_send(peer); // If this is lost, an election begins later.
         }
@@ -102,12 +102,12 @@ impl Groups {
             by_group.entry(envelope.group).or_default().push(envelope);
         }
         // One deadline for all groups, so that the delays of slow groups do not add up.
-        let patience_ends = Instant::now() + PATIENCE;
+        let patience_ends = Instant::now() + INBOX_TIMEOUT;
         for (group, envelopes) in by_group {
             let count = envelopes.len() as u64;
             let own = Frame { origin: origin(group), envelopes };
             let is_delivered = match self.endpoint(group) {
-                Some(endpoint) => endpoint.take_in(own, || self.is_single(), patience_ends).await,
+                Some(endpoint) => endpoint.enqueue(own, || self.is_single(), patience_ends).await,
                 None => false,
             };
             if !is_delivered {
@@ -123,8 +123,8 @@ impl GroupEndpoint {
     /// `applied` is its index since.
     pub(crate) fn new(
         senders: Senders,
-        orders: Orders,
-        accepts: Accepts,
+        orders: AdminSender,
+        accepts: CommandLimits,
         base: LogIndex,
         applied: watch::Receiver<LogIndex>,
         is_full: Arc<AtomicBool>,
@@ -146,14 +146,16 @@ impl GroupEndpoint {
     }
 
     /// Returns false if the messages were dropped.
-    async fn take_in(
+    async fn enqueue(
         &self,
         frame: Frame,
         is_alone: impl Fn() -> bool,
         patience_ends: Instant,
     ) -> bool {
         let room = match self.frames.try_reserve() {
-            Err(mpsc::error::TrySendError::Full(())) => self.wait(is_alone, patience_ends).await,
+            Err(mpsc::error::TrySendError::Full(())) => {
+                self.wait_for_space(is_alone, patience_ends).await
+            }
             room => room.ok(),
         };
         self.is_behind.store(room.is_none(), Ordering::Relaxed);
@@ -161,14 +163,14 @@ impl GroupEndpoint {
     }
 
     /// Waits for space in the inbox, if that delays no other group.
-    async fn wait(
+    async fn wait_for_space(
         &self,
         is_alone: impl Fn() -> bool,
         patience_ends: Instant,
     ) -> Option<mpsc::Permit<'_, Frame>> {
         while is_alone() {
             // The timeout lets this notice when another group has started.
-            if let Ok(room) = timeout(PATIENCE, self.frames.reserve()).await {
+            if let Ok(room) = timeout(INBOX_TIMEOUT, self.frames.reserve()).await {
                 return room.ok();
             }
         }
@@ -209,7 +211,7 @@ mod tests {
     fn open(groups: &Groups, group: u64) -> Inbox {
         let (frames, inbox) = mpsc::channel(2);
         let (proposals, _) = queue(1, 1);
-        let orders = Orders::new(mpsc::channel(1).0);
+        let orders = AdminSender::new(mpsc::channel(1).0);
         let is_behind = AtomicBool::new(false);
         let endpoint = GroupEndpoint {
             frames,
@@ -220,22 +222,22 @@ mod tests {
             is_full: Arc::default(),
             proposals,
             orders,
-            accepts: Accepts { command_bytes_max: 1, knows: |_| true },
+            accepts: CommandLimits { command_bytes_max: 1, knows: |_| true },
             is_behind,
         };
-        groups.open(GroupId(group), endpoint);
+        groups.register(GroupId(group), endpoint);
         Inbox(inbox)
     }
 
     #[tokio::test]
-    async fn each_group_gets_its_own_in_order_and_nobody_what_is_for_no_group() {
+    async fn messages_reach_own_group_in_order_or_are_dropped() {
         let groups = Groups::default();
         let (mut one, mut two) = (open(&groups, 1), open(&groups, 2));
         let frame = [(1, 1), (3, 2), (2, 3), (1, 4), (2, 5)];
         groups.send(frame.map(|(group, term)| message(group, term)).into()).await;
         assert_eq!(one.recv().await, Some(vec![message(1, 1), message(1, 4)]));
         assert_eq!(two.recv().await, Some(vec![message(2, 3), message(2, 5)]));
-        groups.close(GroupId(1));
+        groups.unregister(GroupId(1));
         groups.send(vec![message(1, 1), message(2, 2)]).await;
         assert_eq!(one.recv().await, None);
         assert_eq!(two.recv().await, Some(vec![message(2, 2)]));
@@ -243,7 +245,7 @@ mod tests {
 
     /// Time is paused here and advances only while tasks wait.
     #[tokio::test(start_paused = true)]
-    async fn a_group_that_is_behind_is_waited_for_once_until_it_has_room() {
+    async fn full_inbox_delays_stream_only_once() {
         let groups = Groups::default();
         let (mut slow, mut fast) = (open(&groups, 1), open(&groups, 2));
         let begin = tokio::time::Instant::now();
@@ -251,7 +253,11 @@ mod tests {
             groups.send(vec![message(1, term), message(2, term)]).await;
             assert_eq!(fast.recv().await, Some(vec![message(2, term)]));
         }
-        assert!((PATIENCE..2 * PATIENCE).contains(&begin.elapsed()), "{:?}", begin.elapsed());
+        assert!(
+            (INBOX_TIMEOUT..2 * INBOX_TIMEOUT).contains(&begin.elapsed()),
+            "{:?}",
+            begin.elapsed()
+        );
         assert_eq!(slow.recv().await, Some(vec![message(1, 1)]));
         groups.send(vec![message(1, 51)]).await;
         assert_eq!(slow.recv().await, Some(vec![message(1, 2)]));
@@ -259,19 +265,23 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn groups_that_are_behind_do_not_add_up() {
+    async fn full_inboxes_share_one_timeout() {
         let groups = Groups::default();
         let _inboxes: Vec<_> = (0..20).map(|group| open(&groups, group)).collect();
         let begin = Instant::now();
         for term in 1..=3 {
             groups.send((0..20).map(|group| message(group, term)).collect()).await;
         }
-        assert!((PATIENCE..2 * PATIENCE).contains(&begin.elapsed()), "{:?}", begin.elapsed());
+        assert!(
+            (INBOX_TIMEOUT..2 * INBOX_TIMEOUT).contains(&begin.elapsed()),
+            "{:?}",
+            begin.elapsed()
+        );
     }
 
     /// With quadratic run time this would take minutes.
     #[tokio::test]
-    async fn a_frame_for_very_many_groups_is_delivered_at_once() {
+    async fn frame_for_many_groups_is_delivered_in_linear_time() {
         let begin = std::time::Instant::now();
         let frame = (0..100_000).map(|group| message(group, 1)).collect();
         Groups::default().send(frame).await;
@@ -279,7 +289,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn who_sends_to_a_single_group_waits_for_it() {
+    async fn single_group_applies_backpressure_without_drops() {
         let groups = Groups::default();
         let mut inbox = open(&groups, 0);
         let all = async {
@@ -296,7 +306,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_group_that_is_behind_keeps_no_later_one_waiting() {
+    async fn full_inbox_does_not_block_newly_started_group() {
         let groups = Arc::new(Groups::default());
         let _slow = open(&groups, 0);
         let stream = tokio::spawn({

@@ -8,19 +8,22 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use raft_core::GroupId;
 use tokio::sync::Notify;
 
-use crate::queue::{Refused, Weigh};
+use crate::queue::{ByteSize, SendError};
 
 /// How much capacity an empty share keeps.
 const ROOM_KEPT: usize = 64;
 
 /// An item that belongs to a group.
-pub(crate) trait OfGroup: Weigh {
+pub(crate) trait HasGroup: ByteSize {
     fn group(&self) -> GroupId;
 }
 
 /// Creates a queue in which each group may have `items_max` items with a total of `bytes_max`
 /// bytes. A single larger item fits into an empty share, because otherwise it could never be sent.
-pub(crate) fn fair_queue<T: OfGroup>(items_max: usize, bytes_max: u64) -> (Sender<T>, Receiver<T>) {
+pub(crate) fn fair_queue<T: HasGroup>(
+    items_max: usize,
+    bytes_max: u64,
+) -> (Sender<T>, Receiver<T>) {
     let state = State { shares: BTreeMap::new(), turns: VecDeque::new(), closed: false };
     let shared = Arc::new(Shared { state: Mutex::new(state), changed: Notify::new() });
     (Sender { shared: Arc::clone(&shared), items_max, bytes_max }, Receiver { shared })
@@ -35,7 +38,7 @@ struct Shared<T> {
 #[derive(Debug)]
 struct State<T> {
     /// The shares of all groups that ever sent an item.
-    shares: BTreeMap<GroupId, Share<T>>,
+    shares: BTreeMap<GroupId, GroupQueue<T>>,
     /// The groups with waiting items, the next one first.
     turns: VecDeque<GroupId>,
     /// Whether the sender or the receiver was dropped.
@@ -43,7 +46,7 @@ struct State<T> {
 }
 
 #[derive(Debug)]
-struct Share<T> {
+struct GroupQueue<T> {
     items: VecDeque<T>,
     bytes: u64,
 }
@@ -55,7 +58,7 @@ impl<T> Shared<T> {
     }
 
     /// Closes the queue and returns all waiting items.
-    fn close(&self) -> BTreeMap<GroupId, Share<T>> {
+    fn close(&self) -> BTreeMap<GroupId, GroupQueue<T>> {
         let mut state = self.state();
         state.closed = true;
         state.turns.clear();
@@ -71,20 +74,20 @@ pub(crate) struct Sender<T> {
     bytes_max: u64,
 }
 
-impl<T: OfGroup> Sender<T> {
+impl<T: HasGroup> Sender<T> {
     /// Sends an item without waiting. Returns the item if its group's share has no space.
-    pub(crate) fn try_send(&self, item: T) -> Result<(), Refused<T>> {
+    pub(crate) fn try_send(&self, item: T) -> Result<(), SendError<T>> {
         let (group, bytes) = (item.group(), item.size_bytes());
         let mut state = self.shared.state();
         let State { shares, turns, closed } = &mut *state;
         if *closed {
-            return Err(Refused::Closed(item));
+            return Err(SendError::Closed(item));
         }
-        let new = || Share { items: VecDeque::new(), bytes: 0 };
+        let new = || GroupQueue { items: VecDeque::new(), bytes: 0 };
         let share = shares.entry(group).or_insert_with(new);
         let is_too_much = !share.items.is_empty() && share.bytes + bytes > self.bytes_max;
         if is_too_much || share.items.len() >= self.items_max {
-            return Err(Refused::Full(item));
+            return Err(SendError::Full(item));
         }
         if share.items.is_empty() {
             turns.push_back(group);
@@ -110,22 +113,22 @@ pub(crate) struct Receiver<T> {
     shared: Arc<Shared<T>>,
 }
 
-impl<T: OfGroup> Receiver<T> {
+impl<T: HasGroup> Receiver<T> {
     /// Returns the next item, or `None` if there will be no more. Cancel safe: a cancelled call
     /// takes no item.
     pub(crate) async fn recv(&mut self) -> Option<T> {
-        self.recv_of(|_| true).await
+        self.recv_matching(|_| true).await
     }
 
     /// Returns the next item of a group that may send now; the other groups keep their turns.
-    pub(crate) async fn recv_of(&mut self, may_send: impl Fn(GroupId) -> bool) -> Option<T> {
+    pub(crate) async fn recv_matching(&mut self, may_send: impl Fn(GroupId) -> bool) -> Option<T> {
         loop {
-            if let Some(item) = self.try_recv_of(&may_send) {
+            if let Some(item) = self.try_recv_matching(&may_send) {
                 return Some(item);
             }
             if self.shared.state().closed {
                 // Items that were sent before the close are visible by now.
-                return self.try_recv_of(may_send);
+                return self.try_recv_matching(may_send);
             }
             // `Notify` remembers a change that happens before this call.
             self.shared.changed.notified().await;
@@ -134,11 +137,11 @@ impl<T: OfGroup> Receiver<T> {
 
     /// Returns the next item, if there is one now.
     pub(crate) fn try_recv(&mut self) -> Option<T> {
-        self.try_recv_of(|_| true)
+        self.try_recv_matching(|_| true)
     }
 
     /// Returns the next item of a group that may send, if there is one now.
-    pub(crate) fn try_recv_of(&mut self, may_send: impl Fn(GroupId) -> bool) -> Option<T> {
+    pub(crate) fn try_recv_matching(&mut self, may_send: impl Fn(GroupId) -> bool) -> Option<T> {
         let mut state = self.shared.state();
         let State { shares, turns, .. } = &mut *state;
         let turn = turns.iter().position(|group| may_send(*group))?;
@@ -169,65 +172,65 @@ mod tests {
 
     /// An item of a group, with a weight.
     #[derive(Debug, PartialEq)]
-    struct Stone(u64, u64);
+    struct Item(u64, u64);
 
-    impl Weigh for Stone {
+    impl ByteSize for Item {
         fn size_bytes(&self) -> u64 {
             self.1
         }
     }
 
-    impl OfGroup for Stone {
+    impl HasGroup for Item {
         fn group(&self) -> GroupId {
             GroupId(self.0)
         }
     }
 
     #[test]
-    fn each_group_has_its_own_share_and_its_turn() {
+    fn groups_have_separate_limits_and_take_turns() {
         let (sender, mut receiver) = fair_queue(3, 10);
         for weight in [4, 5, 1] {
-            sender.try_send(Stone(1, weight)).unwrap();
+            sender.try_send(Item(1, weight)).unwrap();
         }
-        assert!(matches!(sender.try_send(Stone(1, 0)), Err(Refused::Full(_))), "three are inside");
-        sender.try_send(Stone(2, 100)).unwrap();
-        assert!(matches!(sender.try_send(Stone(2, 1)), Err(Refused::Full(_))), "too heavy");
-        sender.try_send(Stone(3, 7)).unwrap();
+        assert!(matches!(sender.try_send(Item(1, 0)), Err(SendError::Full(_))), "three are inside");
+        sender.try_send(Item(2, 100)).unwrap();
+        assert!(matches!(sender.try_send(Item(2, 1)), Err(SendError::Full(_))), "too heavy");
+        sender.try_send(Item(3, 7)).unwrap();
         let out: Vec<_> = std::iter::from_fn(|| receiver.try_recv()).collect();
         let expected = [(1, 4), (2, 100), (3, 7), (1, 5), (1, 1)];
-        assert_eq!(out, expected.map(|(group, weight)| Stone(group, weight)));
-        sender.try_send(Stone(2, 10)).unwrap();
+        assert_eq!(out, expected.map(|(group, weight)| Item(group, weight)));
+        sender.try_send(Item(2, 10)).unwrap();
     }
 
     #[tokio::test]
-    async fn a_group_that_may_not_send_keeps_its_turn() {
+    async fn blocked_group_keeps_its_turn() {
         let (sender, mut receiver) = fair_queue(3, 10);
-        for stone in [Stone(1, 1), Stone(2, 1), Stone(2, 2)] {
+        for stone in [Item(1, 1), Item(2, 1), Item(2, 2)] {
             sender.try_send(stone).unwrap();
         }
         let others = |group| group != GroupId(1);
-        assert_eq!(receiver.recv_of(others).await, Some(Stone(2, 1)));
-        assert_eq!(receiver.recv().await, Some(Stone(1, 1)));
-        sender.try_send(Stone(1, 2)).unwrap();
-        assert_eq!(receiver.recv_of(others).await, Some(Stone(2, 2)));
-        assert_eq!(receiver.try_recv_of(others), None);
-        assert_eq!(receiver.recv().await, Some(Stone(1, 2)));
+        assert_eq!(receiver.recv_matching(others).await, Some(Item(2, 1)));
+        assert_eq!(receiver.recv().await, Some(Item(1, 1)));
+        sender.try_send(Item(1, 2)).unwrap();
+        assert_eq!(receiver.recv_matching(others).await, Some(Item(2, 2)));
+        assert_eq!(receiver.try_recv_matching(others), None);
+        assert_eq!(receiver.recv().await, Some(Item(1, 2)));
     }
 
     #[tokio::test]
-    async fn either_end_tells_the_other_that_it_is_gone() {
+    async fn dropping_either_end_closes_queue() {
         let (sender, mut receiver) = fair_queue(3, 10);
         let waiting = tokio::spawn(async move {
             let first = receiver.recv().await;
             (first, receiver.recv().await, receiver)
         });
         tokio::task::yield_now().await;
-        sender.try_send(Stone(1, 1)).unwrap();
+        sender.try_send(Item(1, 1)).unwrap();
         drop(sender);
         let (first, end, _receiver) = waiting.await.unwrap();
-        assert_eq!((first, end), (Some(Stone(1, 1)), None));
+        assert_eq!((first, end), (Some(Item(1, 1)), None));
         let (sender, receiver) = fair_queue(3, 10);
         drop(receiver);
-        assert!(matches!(sender.try_send(Stone(1, 1)), Err(Refused::Closed(_))));
+        assert!(matches!(sender.try_send(Item(1, 1)), Err(SendError::Closed(_))));
     }
 }

@@ -8,15 +8,15 @@ use raft_wal::sim::SimDisk;
 
 use super::*;
 use crate::error::Fatal;
-use crate::fuzz::identity_of;
-use crate::node::testing::{Count, Hanging, config, in_a_runtime_that_ends};
+use crate::fuzz::test_identity;
+use crate::node::testing::{Count, HangingDisk, config, run_in_own_runtime};
 
 fn id(id: u64) -> NodeId {
     NodeId::new(id).unwrap()
 }
 
 /// Starts node 1 of a cluster with `size` nodes.
-async fn start(disk: Arc<dyn Disk>, size: u64) -> Host {
+async fn start_host(disk: Arc<dyn Disk>, size: u64) -> Host {
     let peers = (1..=size).map(|number| (id(number), format!("localhost:{number}"))).collect();
     let config = config(id(1), ([127, 0, 0, 1], 0).into(), peers);
     let open = move |_: &Path| SharedDisk::on(disk, JOURNAL_HALF_BYTES_MIN);
@@ -24,35 +24,35 @@ async fn start(disk: Arc<dyn Disk>, size: u64) -> Host {
 }
 
 /// Whether the host accepts connections from node 2, and connects to it.
-fn knows_the_other(host: &Host) -> (bool, bool) {
-    let hello = identity_of("test", 2, &[2], 1).hello(id(1));
+fn accepts_and_dials_peer(host: &Host) -> (bool, bool) {
+    let hello = test_identity("test", 2, &[2], 1).hello(id(1));
     let Network { identity, links, .. } = &*host.network;
     (identity.check_hello(&hello).is_ok(), !links.statuses().is_empty())
 }
 
 #[tokio::test]
-async fn a_host_knows_the_members_of_the_groups_that_run_and_forgets_them_with_the_last() {
-    let host = start(Arc::new(SimDisk::new(1).for_this_life()), 2).await;
-    assert_eq!(knows_the_other(&host), (false, false), "no log can judge it");
+async fn host_tracks_members_of_running_groups_only() {
+    let host = start_host(Arc::new(SimDisk::new(1).for_this_life()), 2).await;
+    assert_eq!(accepts_and_dials_peer(&host), (false, false), "no log can judge it");
     for group in [1, 2] {
         let _running = host.start_group(GroupId(group), Count(0)).await.unwrap();
     }
     host.stop_group(GroupId(1)).await;
     host.stop_group(GroupId(7)).await;
-    assert_eq!(knows_the_other(&host), (true, true), "the second one runs");
+    assert_eq!(accepts_and_dials_peer(&host), (true, true), "the second one runs");
     host.stop_group(GroupId(2)).await;
-    assert_eq!(knows_the_other(&host), (false, false));
+    assert_eq!(accepts_and_dials_peer(&host), (false, false));
     let _running = host.start_group(GroupId(1), Count(0)).await.unwrap();
-    assert_eq!(knows_the_other(&host), (true, true));
+    assert_eq!(accepts_and_dials_peer(&host), (true, true));
     host.shutdown().await;
 }
 
 /// Otherwise a program that waits for its runtime to end would hang.
 #[test]
-fn a_host_ends_on_a_disk_that_does_not_answer_and_its_runtime_too() {
-    let ends = in_a_runtime_that_ends(async || {
-        let disk = Hanging::new();
-        let host = start(Arc::new(disk.clone()), 1).await;
+fn host_and_runtime_shut_down_despite_hung_disk() {
+    let ends = run_in_own_runtime(async || {
+        let disk = HangingDisk::new();
+        let host = start_host(Arc::new(disk.clone()), 1).await;
         let mut tasks = Vec::new();
         for group in [1, 2] {
             let (handle, task) = host.start_group(GroupId(group), Count(0)).await.unwrap();

@@ -25,7 +25,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn commands_stay_the_same_and_small_ones_stand_together() {
+    fn packing_keeps_contents_and_makes_small_commands_adjacent() {
         let frame = Bytes::from(vec![7; 100_000]);
         let mut commands = [
             frame.slice(..100),

@@ -14,7 +14,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, timeout_at};
 
 use crate::error::{NotApplied, ProposeError, Unknown};
-use crate::queue::Weigh;
+use crate::queue::ByteSize;
 
 /// A command that was committed and applied.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -67,7 +67,7 @@ impl Proposal {
     }
 }
 
-impl Weigh for Proposal {
+impl ByteSize for Proposal {
     fn size_bytes(&self) -> u64 {
         self.command.len() as u64 + raft_core::ENTRY_OVERHEAD_BYTES
     }
@@ -75,13 +75,13 @@ impl Weigh for Proposal {
 
 /// The rules for commands that may enter the log.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Accepts {
+pub(crate) struct CommandLimits {
     pub(crate) command_bytes_max: u64,
     /// [`StateMachine::knows`](crate::StateMachine::knows).
     pub(crate) knows: fn(&[u8]) -> bool,
 }
 
-impl Accepts {
+impl CommandLimits {
     pub(crate) fn check(&self, command: &[u8]) -> Result<(), NotApplied> {
         let (bytes, max) = (command.len() as u64, self.command_bytes_max);
         if bytes > max {
@@ -130,7 +130,7 @@ impl Waiter {
 
     /// Refuses a proposal because the node is stopping. A forwarding follower only learns that this
     /// node does not lead, so that it looks for another leader.
-    pub(crate) fn send_away(self) {
+    pub(crate) fn reject_for_shutdown(self) {
         let why = match self {
             Self::Local { .. } => NotApplied::ShuttingDown.into(),
             Self::Forwarded(_) => Failure::NotLeader { hint: None },
@@ -250,7 +250,7 @@ impl PendingProposals {
     }
 
     /// Answers proposals that ended without being committed.
-    pub(crate) fn settle(&mut self, outcome: ProposalOutcome) {
+    pub(crate) fn on_outcome(&mut self, outcome: ProposalOutcome) {
         let ProposalOutcome { first, last, fate } = outcome;
         let why: Failure = match fate {
             Fate::Committed => return, // Answered when the entries are applied.
@@ -294,7 +294,7 @@ impl PendingProposals {
     }
 
     /// Removes proposals whose callers have given up.
-    pub(crate) fn sweep(&mut self) {
+    pub(crate) fn remove_abandoned(&mut self) {
         self.waiting.retain(|_, pending| !pending.waiter.is_abandoned());
         self.bytes = self.waiting.values().map(|pending| pending.bytes).sum();
     }
@@ -338,7 +338,7 @@ impl PendingReads {
     }
 
     /// Whether `more` further reads fit.
-    pub(crate) fn has_room(&self, more: usize) -> bool {
+    pub(crate) fn has_capacity(&self, more: usize) -> bool {
         self.count + more <= READS_WAITING_MAX
     }
 
@@ -355,7 +355,7 @@ impl PendingReads {
     }
 
     /// Handles the leader's answer, or its absence.
-    pub(crate) fn settle(&mut self, outcome: ReadOutcome, applied: LogIndex) {
+    pub(crate) fn on_outcome(&mut self, outcome: ReadOutcome, applied: LogIndex) {
         let waiters = self.by_id.remove(&outcome.id).unwrap_or_default();
         self.count -= waiters.len();
         match outcome.index {
@@ -378,7 +378,7 @@ impl PendingReads {
     }
 
     /// Removes reads whose callers have given up.
-    pub(crate) fn sweep(&mut self) {
+    pub(crate) fn remove_abandoned(&mut self) {
         // A request to the leader stays, even if no caller waits for it: its answer will come.
         for waiters in self.by_id.values_mut().chain(self.by_index.values_mut()) {
             waiters.retain(|waiter| !waiter.is_closed());

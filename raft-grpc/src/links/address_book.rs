@@ -10,7 +10,7 @@ use raft_core::{Contact, Contacts, DirectoryId, NodeId};
 use raft_env::sync::lock;
 use tokio::sync::watch;
 
-use crate::config::{is_note, is_sound};
+use crate::config::{is_valid_contact, is_valid_note};
 use crate::links::wire;
 
 mod file;
@@ -23,7 +23,7 @@ pub(crate) struct AddressBook {
     contacts: Mutex<Contacts>,
     /// The addresses that an operator has given to this process. No announcement overrules them.
     given: Mutex<BTreeMap<NodeId, String>>,
-    saver: Saver,
+    saver: FileWriter,
     /// The number of changes.
     changes: watch::Sender<u64>,
 }
@@ -42,7 +42,7 @@ impl AddressBook {
             Err(_) => BTreeMap::new(), // This is the first start, or the file is lost.
         };
         let contacts = Contacts::new(own, contact, configured.clone(), remembered, now_ms);
-        let (saver, changes) = (Saver::start(own, file), watch::Sender::new(0));
+        let (saver, changes) = (FileWriter::start(own, file), watch::Sender::new(0));
         let book = Self { contacts: Mutex::new(contacts), given: Mutex::default(), saver, changes };
         book.save(&book.contacts());
         book
@@ -65,8 +65,8 @@ impl AddressBook {
 
     /// Records that a node was found at `there` instead of at `before`, unless its address has
     /// changed since.
-    pub(crate) fn found(&self, id: NodeId, before: &str, there: &str) {
-        self.change(|contacts| contacts.found(id, before, there));
+    pub(crate) fn record_reached_at(&self, id: NodeId, before: &str, there: &str) {
+        self.update(|contacts| contacts.found(id, before, there));
     }
 
     /// All known nodes, members or not.
@@ -82,27 +82,27 @@ impl AddressBook {
     /// Sets the address and the note that an operator gave for a node.
     pub(crate) fn set(&self, id: NodeId, address: &str, note: &str) {
         lock(&self.given).insert(id, address.to_owned());
-        self.change(|contacts| contacts.set(id, address, note));
+        self.update(|contacts| contacts.set(id, address, note));
     }
 
     /// The address that was last [set](Self::set) for a node, while it is retained.
-    pub(crate) fn given(&self, id: NodeId) -> Option<String> {
+    pub(crate) fn operator_address(&self, id: NodeId) -> Option<String> {
         lock(&self.given).get(&id).cloned()
     }
 
-    pub(crate) fn retain_given(&self, which: impl Fn(NodeId) -> bool) {
+    pub(crate) fn retain_operator_addresses(&self, which: impl Fn(NodeId) -> bool) {
         lock(&self.given).retain(|&id, _| which(id));
     }
 
     /// Merges the addresses in the greeting of a node, and its own note.
-    pub(crate) fn merge_greeting(&self, from: NodeId, told: Vec<wire::Member>) {
+    pub(crate) fn merge_hello(&self, from: NodeId, told: Vec<wire::Member>) {
         let own = told.iter().find(|it| it.node == from.get() && it.version == 0);
-        if let Some(own) = own.filter(|own| is_note(&own.note)) {
-            self.change(|contacts| contacts.hear_note(from, &own.note));
+        if let Some(own) = own.filter(|own| is_valid_note(&own.note)) {
+            self.update(|contacts| contacts.hear_note(from, &own.note));
         }
         let announced = told.iter().find(|it| it.node == from.get() && it.version > 0).cloned();
         self.merge(told);
-        if let Some(own) = announced.filter(|own| is_sound(&own.address, &own.note)) {
+        if let Some(own) = announced.filter(|own| is_valid_contact(&own.address, &own.note)) {
             self.contacts().hear_address(from, &own.address);
         }
     }
@@ -111,15 +111,15 @@ impl AddressBook {
     /// reason to refuse that node.
     pub(crate) fn merge(&self, told: Vec<wire::Member>) {
         let contact = |wire::Member { node, address, note, version }| {
-            let id = NodeId::new(node).filter(|_| is_sound(&address, &note))?;
+            let id = NodeId::new(node).filter(|_| is_valid_contact(&address, &note))?;
             Some((id, Contact { address, note, version, directory: None }))
         };
         let told = told.into_iter().filter_map(contact).collect();
-        self.change(|contacts| contacts.merge(told));
+        self.update(|contacts| contacts.merge(told));
     }
 
     /// Records the data directory of an accepted node.
-    pub(crate) fn note_directory(&self, id: NodeId, directory: Option<DirectoryId>) {
+    pub(crate) fn record_directory(&self, id: NodeId, directory: Option<DirectoryId>) {
         let mut contacts = self.contacts();
         if contacts.note_directory(id, directory) {
             self.save(&contacts);
@@ -146,7 +146,7 @@ impl AddressBook {
     }
 
     /// Changes the addresses, then saves them and sends them to the other nodes if anything is new.
-    fn change(&self, what: impl FnOnce(&mut Contacts) -> bool) {
+    fn update(&self, what: impl FnOnce(&mut Contacts) -> bool) {
         let mut contacts = self.contacts();
         if what(&mut contacts) {
             self.save(&contacts);
@@ -155,7 +155,7 @@ impl AddressBook {
     }
 
     fn save(&self, contacts: &Contacts) {
-        if let Some(Writing { texts, .. }) = &self.saver.0 {
+        if let Some(WriterThread { texts, .. }) = &self.saver.0 {
             let _ = texts.send(format(contacts.all())); // Fails if the thread has ended.
         }
     }
@@ -163,10 +163,10 @@ impl AddressBook {
 
 /// Writes the file on its own thread, so that no lookup waits for the disk.
 #[derive(Debug)]
-struct Saver(Option<Writing>);
+struct FileWriter(Option<WriterThread>);
 
 #[derive(Debug)]
-struct Writing {
+struct WriterThread {
     texts: mpsc::Sender<String>,
     /// Closed when the thread ends.
     ended: Mutex<mpsc::Receiver<()>>,
@@ -175,7 +175,7 @@ struct Writing {
 /// How long dropping the address book waits for the last write: the disk may not respond.
 const LAST_TEXT_MAX: Duration = Duration::from_secs(1);
 
-impl Saver {
+impl FileWriter {
     fn start(own: NodeId, file: AddressFile) -> Self {
         let (texts, queue) = mpsc::channel::<String>();
         let (ends, ended) = mpsc::channel();
@@ -189,13 +189,13 @@ impl Saver {
             }
         };
         let thread = raft_env::thread::spawn(format!("addresses-{own}"), work);
-        Self(thread.ok().map(|_| Writing { texts, ended: Mutex::new(ended) }))
+        Self(thread.ok().map(|_| WriterThread { texts, ended: Mutex::new(ended) }))
     }
 }
 
-impl Drop for Saver {
+impl Drop for FileWriter {
     fn drop(&mut self) {
-        if let Some(Writing { texts, ended }) = self.0.take() {
+        if let Some(WriterThread { texts, ended }) = self.0.take() {
             drop(texts);
             let ended = ended.into_inner().unwrap_or_else(PoisonError::into_inner);
             let _ = raft_env::sync::recv_timeout(&ended, LAST_TEXT_MAX);
@@ -221,7 +221,8 @@ fn parse(text: &str) -> BTreeMap<NodeId, Contact> {
         let version = parts.next()?.parse().ok()?;
         let directory = DirectoryId::new(u128::from_str_radix(parts.next()?, 16).ok()?);
         let (address, note) = (parts.next()?.to_owned(), parts.next()?.to_owned());
-        is_sound(&address, &note).then_some((id, Contact { address, note, version, directory }))
+        is_valid_contact(&address, &note)
+            .then_some((id, Contact { address, note, version, directory }))
     };
     text.lines().filter_map(line).take(Contacts::MAX).collect()
 }
@@ -237,7 +238,7 @@ mod tests {
         NodeId::new(id).unwrap()
     }
 
-    fn open(dir: &Path, own: u64, now_ms: u64) -> AddressBook {
+    fn open_book(dir: &Path, own: u64, now_ms: u64) -> AddressBook {
         let configured = [1, 2].map(|number| (id(number), format!("configured:{number}"))).into();
         let contact = Contact { address: format!("own:{own}"), ..Contact::default() };
         AddressBook::open(AddressFile::new(dir, None), id(own), contact, &configured, Some(now_ms))
@@ -248,9 +249,9 @@ mod tests {
     }
 
     #[test]
-    fn each_knows_itself_best_and_the_newest_counts() {
+    fn merge_prefers_own_and_newest_address() {
         let dirs = [tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap()];
-        let (one, two) = (open(dirs[0].path(), 1, 10), open(dirs[1].path(), 2, 20));
+        let (one, two) = (open_book(dirs[0].path(), 1, 10), open_book(dirs[1].path(), 2, 20));
         assert_eq!((address(&one, 1), address(&one, 2)), ("own:1".into(), "configured:2".into()));
         let mut watch = one.watch();
         one.merge(two.to_wire());
@@ -268,7 +269,7 @@ mod tests {
     }
 
     #[test]
-    fn a_note_arrives_without_an_address() {
+    fn member_note_is_merged_without_advertised_address() {
         let dirs = [tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap()];
         let configured = [1, 2].map(|number| (id(number), format!("configured:{number}"))).into();
         let [one, two] = [1, 2].map(|number| {
@@ -282,64 +283,64 @@ mod tests {
                 None,
             )
         });
-        one.merge_greeting(id(2), two.to_wire());
+        one.merge_hello(id(2), two.to_wire());
         let known = one.get(id(2)).unwrap();
         assert_eq!((&*known.address, &*known.note), ("configured:2", "note 2"));
     }
 
     #[test]
-    fn where_nobody_is_the_configuration_is_asked_turn_about() {
+    fn failed_connects_alternate_with_configured_address() {
         let dir = tempfile::tempdir().unwrap();
-        let book = open(dir.path(), 1, 1000);
+        let book = open_book(dir.path(), 1, 1000);
         book.set(id(2), "operator:2", "");
         book.set(id(3), "operator:3", "");
         let tried = |number| [0, 1, 2].map(|failures| book.address(id(number), failures).unwrap());
         assert_eq!(tried(2), ["operator:2", "configured:2", "operator:2"]);
         assert_eq!(tried(3), ["operator:3"; 3]);
         assert_eq!(book.address(id(4), 1), None);
-        book.found(id(2), "operator:2", "configured:2");
+        book.record_reached_at(id(2), "operator:2", "configured:2");
         assert_eq!(book.address(id(2), 0).unwrap(), "configured:2");
-        book.found(id(2), "operator:2", "elsewhere:2");
+        book.record_reached_at(id(2), "operator:2", "elsewhere:2");
         assert_eq!(book.address(id(2), 0).unwrap(), "configured:2", "somebody knows better");
     }
 
     /// The machine that had the number before answered at the configured address.
     #[test]
-    fn address_that_was_overruled_is_tried_again() {
+    fn overruled_address_is_retried() {
         let dirs = [tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap()];
-        let (one, three) = (open(dirs[0].path(), 1, 1000), open(dirs[1].path(), 3, 1000));
+        let (one, three) = (open_book(dirs[0].path(), 1, 1000), open_book(dirs[1].path(), 3, 1000));
         let tries_it = |book: &AddressBook| {
             (0..4).any(|failures| book.address(id(2), failures).unwrap() == "operator:2")
         };
         three.set(id(2), "operator:2", "");
         one.merge(three.to_wire());
-        one.found(id(2), "operator:2", "configured:2");
+        one.record_reached_at(id(2), "operator:2", "configured:2");
         assert!(tries_it(&one));
         drop(one);
-        let restarted = open(dirs[0].path(), 1, 2000);
+        let restarted = open_book(dirs[0].path(), 1, 2000);
         restarted.merge(three.to_wire());
         assert!(tries_it(&restarted));
     }
 
     #[test]
-    fn address_of_a_caller_is_tried_although_a_former_machine_announced_a_newer_one() {
+    fn caller_address_is_tried_despite_newer_stale_one() {
         let dirs = [tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap()];
-        let (one, two) = (open(dirs[0].path(), 1, 1000), open(dirs[1].path(), 2, 1000));
+        let (one, two) = (open_book(dirs[0].path(), 1, 1000), open_book(dirs[1].path(), 2, 1000));
         let address = "former:2".into();
         one.merge(vec![wire::Member { node: 2, address, version: 2000, note: String::new() }]);
-        one.merge_greeting(id(2), two.to_wire());
+        one.merge_hello(id(2), two.to_wire());
         assert!((0..4).any(|failures| one.address(id(2), failures).unwrap() == "own:2"));
     }
 
     #[test]
-    fn a_start_knows_what_the_last_one_knew_and_says_it_anew() {
+    fn restart_keeps_addresses_and_raises_own_version() {
         let dir = tempfile::tempdir().unwrap();
-        let book = open(dir.path(), 1, 1000);
+        let book = open_book(dir.path(), 1, 1000);
         book.set(id(3), "operator:3", "as told");
         let before = book.get(id(1)).unwrap().version;
         drop(book);
         // The clock was set back before this start.
-        let book = open(dir.path(), 1, 5);
+        let book = open_book(dir.path(), 1, 5);
         assert_eq!(address(&book, 3), "operator:3");
         assert_eq!(book.get(id(3)).unwrap().note, "as told");
         assert!(book.get(id(1)).unwrap().version > before);
@@ -347,12 +348,12 @@ mod tests {
 
     /// A writer to a pipe without a reader blocks, like one to a disk that does not respond.
     #[test]
-    fn nobody_waits_for_ever_for_a_disk_that_does_not_answer() {
+    fn address_book_drop_times_out_on_hung_disk() {
         let dir = tempfile::tempdir().unwrap();
         let pipe = dir.path().join(FILE).with_extension("tmp");
         let made = std::process::Command::new("mkfifo").arg(&pipe).status().unwrap();
         assert!(made.success());
-        let book = open(dir.path(), 1, 1000);
+        let book = open_book(dir.path(), 1, 1000);
         book.set(id(3), "operator:3", "");
         let (done, ended) = mpsc::channel();
         std::thread::spawn(move || {
@@ -363,10 +364,10 @@ mod tests {
     }
 
     #[test]
-    fn nonsense_is_passed_over() {
+    fn invalid_and_excess_addresses_are_skipped() {
         let dir = tempfile::tempdir().unwrap();
         std::fs::write(dir.path().join(FILE), "7 x\nno\n\n3 4 ff there:3 \n0 1 0 a:1 \n").unwrap();
-        let book = open(dir.path(), 1, 1000);
+        let book = open_book(dir.path(), 1, 1000);
         assert_eq!(address(&book, 3), "there:3");
         let member = |node, address: &str, note: &str| wire::Member {
             node,

@@ -11,7 +11,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Status, Streaming};
 
-use crate::links::handshake::{Identity, Peer, Refusal, Refused, refusal_in};
+use crate::links::handshake::{Identity, Peer, Refusal, Refused, refusal_from_status};
 use crate::links::receipts::{RECEIPTS, ReceiptTimer};
 use crate::links::transport::Connector;
 use crate::links::wire;
@@ -48,13 +48,13 @@ pub(crate) const GREETING_TIMEOUT: Duration = Duration::from_secs(2);
 pub(crate) enum LinkError {
     #[error("its address is not known")]
     NoAddress,
-    #[error("cannot connect: {}", chain(.0))]
+    #[error("cannot connect: {}", error_chain(.0))]
     Connect(#[from] tonic::transport::Error),
     #[error("{0}")]
     Dns(io::Error),
-    #[error("{dns}, and cannot connect to its last known address: {}", chain(.error))]
+    #[error("{dns}, and cannot connect to its last known address: {}", error_chain(.error))]
     Outdated { dns: String, error: tonic::transport::Error },
-    #[error("{}", describe(.0))]
+    #[error("{}", describe_status(.0))]
     Status(#[from] Status),
     #[error("refused: {0}")]
     Refused(Refusal),
@@ -70,14 +70,14 @@ impl LinkError {
     /// The peer's reason for refusing this node, if it did.
     pub(crate) fn refusal(&self) -> Option<Refused> {
         match self {
-            Self::Status(status) => refusal_in(status),
+            Self::Status(status) => refusal_from_status(status),
             _ => None,
         }
     }
 
     /// Whether the peer's machine refused the connection, so no process listens at the address. A
     /// slow or unreachable machine does not reply.
-    fn says_that_nobody_listens(&self) -> bool {
+    fn is_connection_refused(&self) -> bool {
         let (Self::Connect(error) | Self::Outdated { error, .. }) = self else { return false };
         let mut causes = std::iter::successors(error.source(), |&cause| cause.source());
         causes.any(|cause| {
@@ -88,7 +88,7 @@ impl LinkError {
 }
 
 /// An error with its causes on one line: tonic's errors have the details only in their sources.
-fn chain(error: &dyn Error) -> String {
+fn error_chain(error: &dyn Error) -> String {
     with_causes(error.to_string(), error)
 }
 
@@ -105,7 +105,7 @@ fn with_causes(mut line: String, error: &dyn Error) -> String {
     line
 }
 
-fn describe(status: &Status) -> String {
+fn describe_status(status: &Status) -> String {
     with_causes(status.message().to_owned(), status)
 }
 
@@ -139,14 +139,14 @@ pub(crate) async fn open_peer_stream(
     let _ = requests.send(wire::PeerRequest { content }).await;
     let mut request = tonic::Request::new(ReceiverStream::new(outgoing));
     request.metadata_mut().insert(RECEIPTS, 1.into());
-    in_time(async {
+    with_handshake_timeout(async {
         let (metadata, mut replies, _) = client.peer(request).await?.into_parts();
         let reply = replies.message().await?.and_then(|reply| reply.content);
         let welcome = match reply {
             Some(wire::peer_reply::Content::Welcome(welcome)) => Some(welcome),
             _ => None,
         };
-        if !identity.may_be_at(peer, address) {
+        if !identity.is_address_allowed(peer, address) {
             return Err(LinkError::Moved);
         }
         let peer = identity.check_welcome(welcome, peer).map_err(LinkError::Refused)?;
@@ -187,7 +187,7 @@ async fn connect_to(
 }
 
 /// Waits for the handshake, with a timeout.
-pub(crate) async fn in_time<T>(
+pub(crate) async fn with_handshake_timeout<T>(
     greeting: impl Future<Output = Result<T, LinkError>>,
 ) -> Result<T, LinkError> {
     let greeting = tokio::time::timeout(GREETING_TIMEOUT, greeting).await;
@@ -237,17 +237,17 @@ const EXIT_REPORTS: u32 = 3;
 /// Detects that the process of a peer has ended. A refusal at an address where the peer was never
 /// reached proves nothing.
 #[derive(Debug, Default)]
-pub(crate) struct PeerExit {
+pub(crate) struct PeerExitDetector {
     due: u32,
 }
 
-impl PeerExit {
+impl PeerExitDetector {
     /// Handles a failed or lost connection. Returns whether to report that the peer has ended.
-    pub(crate) fn is_due(&mut self, was_connected: bool, why: &LinkError) -> bool {
+    pub(crate) fn should_report(&mut self, was_connected: bool, why: &LinkError) -> bool {
         if was_connected {
             self.due = EXIT_REPORTS;
         }
-        let is_due = self.due > 0 && why.says_that_nobody_listens();
+        let is_due = self.due > 0 && why.is_connection_refused();
         self.due -= u32::from(is_due);
         is_due
     }
@@ -256,7 +256,7 @@ impl PeerExit {
 /// Logs the state of a link: each loss and each recovery once, not each attempt. A new reason is
 /// logged again, because a node that was down may return as a non-member.
 #[derive(Debug)]
-pub(crate) struct LinkReport {
+pub(crate) struct LinkLogger {
     pub(crate) node: NodeId,
     pub(crate) peer: NodeId,
     pub(crate) address: String,
@@ -264,19 +264,19 @@ pub(crate) struct LinkReport {
     told: Option<String>,
 }
 
-impl LinkReport {
+impl LinkLogger {
     pub(crate) fn new(node: NodeId, peer: NodeId) -> Self {
         Self { node, peer, address: String::new(), told: None }
     }
 
-    pub(crate) fn connected(&mut self) {
+    pub(crate) fn log_connected(&mut self) {
         self.told = None;
         let Self { node, peer, address, .. } = self;
         tracing::info!(target: "raft_grpc::connect", %node, "connected to {peer} at {address}");
     }
 
-    pub(crate) fn lost(&mut self, why: &LinkError) {
-        let is_news = self.is_news(&why.to_string());
+    pub(crate) fn log_lost(&mut self, why: &LinkError) {
+        let is_news = self.is_new_reason(&why.to_string());
         let Self { node, peer, address, .. } = self;
         if is_news {
             tracing::warn!(target: "raft_grpc::connect", %node, "no connection to {peer} at {address}: {why}; trying again");
@@ -285,7 +285,7 @@ impl LinkReport {
         }
     }
 
-    fn is_news(&mut self, why: &str) -> bool {
+    fn is_new_reason(&mut self, why: &str) -> bool {
         let reason: String = why.chars().filter(|character| !character.is_ascii_digit()).collect();
         let is_news = self.told.as_ref() != Some(&reason);
         self.told = Some(reason);
@@ -298,7 +298,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pauses_double_to_a_second_and_differ() {
+    fn backoff_doubles_up_to_one_second_with_jitter() {
         let mut backoff = Backoff::new();
         for step in 0..20 {
             let all = PAUSE_MAX.min(PAUSE_MIN * 2_u32.pow(step));
@@ -311,39 +311,39 @@ mod tests {
     }
 
     #[test]
-    fn a_reason_is_told_once_and_another_one_too() {
+    fn link_error_is_logged_once_per_reason() {
         let id = |number| NodeId::new(number).unwrap();
-        let mut report = LinkReport::new(id(1), id(2));
+        let mut report = LinkLogger::new(id(1), id(2));
         let words = ["it is down", "it is down", "late by 1 s", "late by 29 s", "it is down"];
-        assert_eq!(words.map(|why| report.is_news(why)), [true, false, true, false, true]);
-        report.connected();
-        assert!(report.is_news("it is down"));
+        assert_eq!(words.map(|why| report.is_new_reason(why)), [true, false, true, false, true]);
+        report.log_connected();
+        assert!(report.is_new_reason("it is down"));
     }
 
     /// Connects to an address without a server, and returns the error.
-    async fn call(address: std::net::SocketAddr) -> LinkError {
+    async fn connect_error(address: std::net::SocketAddr) -> LinkError {
         let endpoint = Endpoint::from_shared(format!("http://{address}")).unwrap();
         endpoint.connect().await.expect_err("no server is there").into()
     }
 
     #[tokio::test]
-    async fn only_a_peer_that_was_there_and_left_its_port_has_ended() {
+    async fn peer_exit_needs_prior_connection_and_refused_connect() {
         let free = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
-        let nobody = call(free).await;
-        let mut exit = PeerExit::default();
-        assert!(!exit.is_due(false, &nobody), "it was never reached there");
-        assert!(!exit.is_due(true, &LinkError::Closed), "it may be back at once");
-        assert!(!exit.is_due(false, &LinkError::Silent), "it may be busy, or cut off");
+        let nobody = connect_error(free).await;
+        let mut exit = PeerExitDetector::default();
+        assert!(!exit.should_report(false, &nobody), "it was never reached there");
+        assert!(!exit.should_report(true, &LinkError::Closed), "it may be back at once");
+        assert!(!exit.should_report(false, &LinkError::Silent), "it may be busy, or cut off");
         for _ in 0..EXIT_REPORTS {
-            assert!(exit.is_due(false, &nobody), "{nobody}");
+            assert!(exit.should_report(false, &nobody), "{nobody}");
         }
-        assert!(!exit.is_due(false, &nobody), "that is enough");
-        assert!(exit.is_due(true, &nobody), "it had come back");
+        assert!(!exit.should_report(false, &nobody), "that is enough");
+        assert!(exit.should_report(true, &nobody), "it had come back");
     }
 
     #[tokio::test(start_paused = true)]
-    async fn connect_without_an_answer_of_dns_names_dns() {
-        let mut identity = crate::fuzz::identity_of("c", 1, &[1, 2], 0);
+    async fn connect_error_after_dns_timeout_names_dns() {
+        let mut identity = crate::fuzz::test_identity("c", 1, &[1, 2], 0);
         identity.resolver =
             raft_env::resolver::Resolver::with_lookup(CONNECT_TIMEOUT, |_| std::future::pending());
         let peer = NodeId::new(2).unwrap();
@@ -352,9 +352,9 @@ mod tests {
     }
 
     #[test]
-    fn what_an_error_says_twice_is_written_once() {
+    fn error_chain_omits_repeated_cause() {
         let inner = std::io::Error::other("the cause");
         let outer = std::io::Error::other(inner);
-        assert_eq!(chain(&outer), "the cause");
+        assert_eq!(error_chain(&outer), "the cause");
     }
 }

@@ -3,11 +3,15 @@
 //!
 //! Only the format is checked here. raft-core checks whether a message makes sense.
 
+mod admin;
 mod answer;
-mod order;
 
 use std::fmt;
 
+pub(crate) use admin::{
+    admin_outcome_from_wire, admin_outcome_to_wire, admin_request_from_wire, admin_request_to_wire,
+};
+pub(crate) use answer::{answer_from_wire, answer_to_wire};
 use bytes::Bytes;
 use raft_core::{
     AppendOutcome, Ballot, BallotKind, DirectoryId, Entry, Envelope, GroupId, GroupMembers,
@@ -17,10 +21,6 @@ use raft_core::{
 
 use crate::inbox::packing::pack;
 use crate::links::wire;
-pub(crate) use answer::{answer_from_wire, answer_to_wire};
-pub(crate) use order::{
-    order_from_wire, order_outcome_from_wire, order_outcome_to_wire, order_to_wire,
-};
 
 /// The maximum number of nodes in one list of a membership.
 const MEMBERS_MAX: usize = 255;
@@ -47,7 +47,7 @@ impl fmt::Display for Malformed {
 }
 
 /// Converts a node id. `what` names the field for the error.
-pub(crate) fn node(id: u64, what: &'static str) -> Result<NodeId, Malformed> {
+pub(crate) fn decode_node_id(id: u64, what: &'static str) -> Result<NodeId, Malformed> {
     NodeId::new(id).ok_or(Malformed::NoNode(what))
 }
 
@@ -72,8 +72,8 @@ impl TryFrom<wire::Envelope> for Envelope {
         let wire::Envelope { group, from, to, term, incarnation, message } = envelope;
         Ok(Self {
             group: GroupId(group),
-            from: node(from, "Envelope.from")?,
-            to: node(to, "Envelope.to")?,
+            from: decode_node_id(from, "Envelope.from")?,
+            to: decode_node_id(to, "Envelope.to")?,
             term: Term(term),
             incarnation: Incarnation(incarnation),
             message: message.ok_or(Malformed::Missing("Envelope.message"))?.try_into()?,
@@ -144,11 +144,11 @@ impl TryFrom<wire::envelope::Message> for Message {
         use wire::envelope::Message as Wire;
         Ok(match message {
             Wire::RequestVote(request) => Self::RequestVote {
-                ballot: ballot(request.kind, request.campaign)?,
+                ballot: decode_ballot(request.kind, request.campaign)?,
                 last: position(request.last_term, request.last_index),
             },
             Wire::RequestVoteReply(reply) => Self::RequestVoteReply {
-                ballot: ballot(reply.kind, reply.campaign)?,
+                ballot: decode_ballot(reply.kind, reply.campaign)?,
                 granted: reply.granted,
             },
             Wire::AppendEntries(append) => {
@@ -173,18 +173,19 @@ impl TryFrom<wire::envelope::Message> for Message {
                     .into(),
             },
             Wire::ReadIndex(request) => {
-                Self::ReadIndex { ticket: question(request.ticket)?, lease: request.lease }
+                Self::ReadIndex { ticket: decode_request_id(request.ticket)?, lease: request.lease }
             }
             Wire::ReadIndexReply(reply) => Self::ReadIndexReply {
-                ticket: question(reply.ticket)?,
+                ticket: decode_request_id(reply.ticket)?,
                 index: reply.index.map(LogIndex),
             },
             Wire::InstallSnapshot(offer) => Self::InstallSnapshot { snapshot: offer.try_into()? },
-            Wire::SnapshotRequest(request) => {
-                Self::SnapshotRequest { snapshot: snapshot_id(request.id)?, offset: request.offset }
-            }
+            Wire::SnapshotRequest(request) => Self::SnapshotRequest {
+                snapshot: decode_snapshot_id(request.id)?,
+                offset: request.offset,
+            },
             Wire::SnapshotChunk(chunk) => Self::SnapshotChunk {
-                snapshot: snapshot_id(chunk.id)?,
+                snapshot: decode_snapshot_id(chunk.id)?,
                 offset: chunk.offset,
                 bytes: chunk.bytes,
             },
@@ -201,7 +202,7 @@ fn kind_to_wire(kind: BallotKind) -> i32 {
     }
 }
 
-fn ballot(kind: i32, campaign: Option<wire::QuestionId>) -> Result<Ballot, Malformed> {
+fn decode_ballot(kind: i32, campaign: Option<wire::QuestionId>) -> Result<Ballot, Malformed> {
     let kind = match wire::BallotKind::try_from(kind) {
         Ok(wire::BallotKind::PreVote) => BallotKind::PreVote,
         Ok(wire::BallotKind::Vote) => BallotKind::Vote,
@@ -210,7 +211,7 @@ fn ballot(kind: i32, campaign: Option<wire::QuestionId>) -> Result<Ballot, Malfo
             return Err(Malformed::Missing("the kind of a ballot"));
         }
     };
-    let campaign = question(campaign)?;
+    let campaign = decode_request_id(campaign)?;
     Ok(Ballot { kind, campaign })
 }
 
@@ -220,7 +221,7 @@ impl From<QuestionId> for wire::QuestionId {
     }
 }
 
-fn question(id: Option<wire::QuestionId>) -> Result<QuestionId, Malformed> {
+fn decode_request_id(id: Option<wire::QuestionId>) -> Result<QuestionId, Malformed> {
     let wire::QuestionId { life, number } = id.ok_or(Malformed::Missing("a question's number"))?;
     Ok(QuestionId { life, number })
 }
@@ -236,7 +237,7 @@ impl From<SnapshotId> for wire::SnapshotId {
     }
 }
 
-fn snapshot_id(id: Option<wire::SnapshotId>) -> Result<SnapshotId, Malformed> {
+fn decode_snapshot_id(id: Option<wire::SnapshotId>) -> Result<SnapshotId, Malformed> {
     let id = id.ok_or(Malformed::Missing("a snapshot's id"))?;
     let wire::SnapshotId { term, index, length, digest } = id;
     let digest = (&*digest).try_into();
@@ -262,7 +263,7 @@ impl TryFrom<wire::InstallSnapshot> for Snapshot {
 
     fn try_from(offer: wire::InstallSnapshot) -> Result<Self, Malformed> {
         let wire::InstallSnapshot { id, timestamp, membership, membership_index } = offer;
-        let SnapshotId { position, length, digest } = snapshot_id(id)?;
+        let SnapshotId { position, length, digest } = decode_snapshot_id(id)?;
         let membership = membership.ok_or(Malformed::Missing("InstallSnapshot.membership"))?;
         let base = LogBase {
             position,
@@ -354,7 +355,7 @@ impl From<GroupMembers> for wire::GroupMembers {
         let GroupMembers { group, membership, index, cluster, is_empty } = members;
         let mut membership = wire::Membership::from(membership);
         // Only a committed name identifies a cluster.
-        membership.cluster = cluster.map(|it| incarnation_to_wire(it.get())).unwrap_or_default();
+        membership.cluster = cluster.map(|it| directory_id_to_wire(it.get())).unwrap_or_default();
         let membership = Some(membership);
         Self { group: group.0, membership, membership_index: index.0, is_empty }
     }
@@ -377,10 +378,10 @@ impl From<Membership> for wire::Membership {
     fn from(membership: Membership) -> Self {
         let numbers = |ids: &[NodeId]| ids.iter().map(|id| id.get()).collect();
         let directory = |id: NodeId| {
-            let directory = incarnation_to_wire(membership.directory(id)?.get());
+            let directory = directory_id_to_wire(membership.directory(id)?.get());
             Some(wire::MemberDirectory { node: id.get(), directory })
         };
-        let cluster = membership.cluster().map(|it| incarnation_to_wire(it.get()));
+        let cluster = membership.cluster().map(|it| directory_id_to_wire(it.get()));
         Self {
             voters: numbers(membership.voters()),
             outgoing: numbers(membership.outgoing()),
@@ -396,37 +397,41 @@ impl TryFrom<wire::Membership> for Membership {
 
     fn try_from(membership: wire::Membership) -> Result<Self, Malformed> {
         let wire::Membership { voters, outgoing, learners, directories, cluster } = membership;
-        let members = Self::from_parts(nodes(&voters)?, nodes(&outgoing)?, nodes(&learners)?)
-            .map_err(|_| Malformed::Membership)?;
-        let cluster = if cluster.is_empty() { None } else { directory(&cluster)? };
+        let members = Self::from_parts(
+            decode_node_ids(&voters)?,
+            decode_node_ids(&outgoing)?,
+            decode_node_ids(&learners)?,
+        )
+        .map_err(|_| Malformed::Membership)?;
+        let cluster = if cluster.is_empty() { None } else { decode_directory_id(&cluster)? };
         let mut named = Vec::new();
         for wire::MemberDirectory { node: id, directory: it } in directories {
-            named.extend(directory(&it)?.map(|it| (id, it)));
+            named.extend(decode_directory_id(&it)?.map(|it| (id, it)));
         }
         let named = named.into_iter().filter_map(|(id, it)| Some((NodeId::new(id)?, it)));
         Ok(members.named(cluster, named))
     }
 }
 
-fn nodes(ids: &[u64]) -> Result<Vec<NodeId>, Malformed> {
+fn decode_node_ids(ids: &[u64]) -> Result<Vec<NodeId>, Malformed> {
     if ids.len() > MEMBERS_MAX {
         return Err(Malformed::Membership);
     }
-    ids.iter().map(|&id| node(id, "a member")).collect()
+    ids.iter().map(|&id| decode_node_id(id, "a member")).collect()
 }
 
 /// Encodes the random number of a data directory in 16 bytes.
-pub(crate) fn incarnation_to_wire(incarnation: u128) -> Bytes {
+pub(crate) fn directory_id_to_wire(incarnation: u128) -> Bytes {
     Bytes::copy_from_slice(&incarnation.to_be_bytes())
 }
 
 /// Decodes the id of a member's data directory.
-fn directory(bytes: &[u8]) -> Result<Option<DirectoryId>, Malformed> {
-    incarnation(bytes).map(DirectoryId::new)
+fn decode_directory_id(bytes: &[u8]) -> Result<Option<DirectoryId>, Malformed> {
+    decode_raw_directory_id(bytes).map(DirectoryId::new)
 }
 
 /// Decodes the random number of a data directory.
-pub(crate) fn incarnation(bytes: &[u8]) -> Result<u128, Malformed> {
+pub(crate) fn decode_raw_directory_id(bytes: &[u8]) -> Result<u128, Malformed> {
     let bytes = bytes.try_into();
     let bytes = bytes.map_err(|_| Malformed::Missing("the incarnation (16 bytes)"))?;
     Ok(u128::from_be_bytes(bytes))

@@ -23,15 +23,17 @@ use tokio_util::task::TaskTracker;
 use tonic::Streaming;
 
 use crate::error::{NotApplied, Unknown};
-use crate::groups::fair_queue::{OfGroup, Receiver, Sender, fair_queue};
+use crate::groups::fair_queue::{HasGroup, Receiver, Sender, fair_queue};
 use crate::inbox::pending::{Failure, Proposal, Waiter};
-use crate::links::connect::{Backoff, FRAME_BYTES_TARGET, LinkError, connect, in_time};
+use crate::links::connect::{
+    Backoff, FRAME_BYTES_TARGET, LinkError, connect, with_handshake_timeout,
+};
 use crate::links::convert::answer_from_wire;
 use crate::links::handshake::{Identity, Peer, Refusal};
 use crate::links::wire;
 use crate::links::wire::forward_reply::Content as Reply;
 use crate::links::wire::forward_request::Content as Request;
-use crate::queue::{Refused, Weigh};
+use crate::queue::{ByteSize, SendError};
 
 /// The maximum number of proposals in one frame.
 pub(crate) const FRAME_PROPOSALS_MAX: usize = 1024;
@@ -62,13 +64,13 @@ struct Outgoing {
     proposal: Proposal,
 }
 
-impl Weigh for Outgoing {
+impl ByteSize for Outgoing {
     fn size_bytes(&self) -> u64 {
         self.proposal.size_bytes()
     }
 }
 
-impl OfGroup for Outgoing {
+impl HasGroup for Outgoing {
     fn group(&self) -> GroupId {
         self.group
     }
@@ -76,15 +78,15 @@ impl OfGroup for Outgoing {
 
 /// The callers of proposals that were sent and not answered.
 #[derive(Debug, Default)]
-struct UnderWay {
+struct InFlight {
     waiters: HashMap<u64, (GroupId, Waiter)>,
     of_groups: HashMap<GroupId, usize>,
 }
 
-impl UnderWay {
+impl InFlight {
     /// Whether one more proposal of this group may be sent. The limit of a group falls with the
     /// number of free places.
-    fn has_room_for(&self, group: GroupId) -> bool {
+    fn has_capacity_for(&self, group: GroupId) -> bool {
         // The leader accepts a frame only if it has places for one of maximum length.
         let free = (UNDER_WAY_MAX - FRAME_PROPOSALS_MAX).saturating_sub(self.waiters.len());
         self.of_groups.get(&group).is_none_or(|own| *own < free) && free > 0
@@ -148,8 +150,8 @@ impl Forwarders {
         }
         let queue = self.queue_to(leader);
         queue.try_send(Outgoing { group, proposal }).map_err(|refused| match refused {
-            Refused::Full(_) => NotApplied::Busy.into(),
-            Refused::Closed(_) => NotApplied::ShuttingDown.into(),
+            SendError::Full(_) => NotApplied::Busy.into(),
+            SendError::Closed(_) => NotApplied::ShuttingDown.into(),
         })
     }
 }
@@ -176,7 +178,7 @@ impl Forwarder {
         let node = self.identity.id;
         while let Some(first) = self.queue.recv().await {
             let mut first = Some(first);
-            let mut under_way = UnderWay::default();
+            let mut under_way = InFlight::default();
             let connected = self.open().await;
             let is_connected = connected.is_ok();
             let Err(why) = match connected {
@@ -189,10 +191,10 @@ impl Forwarder {
                 waiter.answer(Err(Unknown::ConnectionLost.into()));
             }
             if let Some(first) = first {
-                first.proposal.waiter.answer(not_sent());
+                first.proposal.waiter.answer(not_sent_answer());
             }
             if !is_connected {
-                self.refuse_for_a_while().await;
+                self.reject_during_backoff().await;
             }
         }
     }
@@ -202,8 +204,8 @@ impl Forwarder {
         let (requests, outgoing) = mpsc::channel(1);
         let hello = Request::Hello(self.identity.hello(self.peer));
         // The queue is empty, so this does not wait.
-        let _ = requests.send(request(hello)).await;
-        in_time(async {
+        let _ = requests.send(forward_request(hello)).await;
+        with_handshake_timeout(async {
             let replies = client.forward(ReceiverStream::new(outgoing)).await?;
             let mut replies = replies.into_inner();
             let reply = replies.message().await?.and_then(|reply| reply.content);
@@ -223,7 +225,7 @@ impl Forwarder {
         &mut self,
         first: &mut Option<Outgoing>,
         stream: Stream,
-        under_way: &mut UnderWay,
+        under_way: &mut InFlight,
     ) -> Result<Infallible, LinkError> {
         let Stream { requests, mut replies, peer } = stream;
         let identity = Arc::clone(&self.identity);
@@ -238,19 +240,20 @@ impl Forwarder {
                 if let Some(first) = first.take() {
                     return Ok((room, first));
                 }
-                let next = self.queue.recv_of(|group| under_way.has_room_for(group)).await;
+                let next =
+                    self.queue.recv_matching(|group| under_way.has_capacity_for(group)).await;
                 Ok::<_, LinkError>((room, next.ok_or(LinkError::Closed)?))
             };
             tokio::select! {
                 reply = replies.message() => {
-                    answer(reply?.ok_or(LinkError::Closed)?, under_way)?;
+                    handle_reply(reply?.ok_or(LinkError::Closed)?, under_way)?;
                 }
                 why = &mut refused => return Err(LinkError::Refused(why)),
                 next = next => {
                     let (room, next) = next?;
                     let proposals = self.fill_frame(next, under_way);
                     if !proposals.is_empty() {
-                        room.send(request(Request::Proposals(wire::Proposals { proposals })));
+                        room.send(forward_request(Request::Proposals(wire::Proposals { proposals })));
                     }
                 }
             }
@@ -258,7 +261,7 @@ impl Forwarder {
     }
 
     /// Fills a frame with all waiting proposals whose callers still wait, up to the limits.
-    fn fill_frame(&mut self, first: Outgoing, under_way: &mut UnderWay) -> Vec<wire::Proposal> {
+    fn fill_frame(&mut self, first: Outgoing, under_way: &mut InFlight) -> Vec<wire::Proposal> {
         let mut frame = Vec::new();
         let mut bytes = 0;
         let mut next = Some(first);
@@ -272,22 +275,22 @@ impl Forwarder {
                 under_way.add(id, group, waiter);
             }
             let full = bytes >= FRAME_BYTES_TARGET || frame.len() >= FRAME_PROPOSALS_MAX;
-            let may_send = |group| under_way.has_room_for(group);
-            next = if full { None } else { self.queue.try_recv_of(may_send) };
+            let may_send = |group| under_way.has_capacity_for(group);
+            next = if full { None } else { self.queue.try_recv_matching(may_send) };
         }
         frame
     }
 
     /// During the backoff all proposals are refused at once, so that their callers look for another
     /// leader.
-    async fn refuse_for_a_while(&mut self) {
+    async fn reject_during_backoff(&mut self) {
         let pause = tokio::time::sleep(self.backoff.next_pause());
         tokio::pin!(pause);
         loop {
             tokio::select! {
                 () = &mut pause => return,
                 Some(outgoing) = self.queue.recv() => {
-                    outgoing.proposal.waiter.answer(not_sent());
+                    outgoing.proposal.waiter.answer(not_sent_answer());
                 }
             }
         }
@@ -295,11 +298,11 @@ impl Forwarder {
 }
 
 /// The answer for a proposal that was not sent, so that another leader may be asked.
-fn not_sent() -> Result<crate::inbox::pending::Applied, Failure> {
+fn not_sent_answer() -> Result<crate::inbox::pending::Applied, Failure> {
     Err(Failure::NotLeader { hint: None })
 }
 
-fn answer(reply: wire::ForwardReply, under_way: &mut UnderWay) -> Result<(), LinkError> {
+fn handle_reply(reply: wire::ForwardReply, under_way: &mut InFlight) -> Result<(), LinkError> {
     let Some(Reply::Answers(wire::Answers { answers })) = reply.content else {
         return Err(LinkError::Refused(Refusal::NoGreeting));
     };
@@ -312,7 +315,7 @@ fn answer(reply: wire::ForwardReply, under_way: &mut UnderWay) -> Result<(), Lin
     Ok(())
 }
 
-fn request(content: Request) -> wire::ForwardRequest {
+fn forward_request(content: Request) -> wire::ForwardRequest {
     let content = Some(content);
     wire::ForwardRequest { content }
 }

@@ -15,27 +15,27 @@ use raft_env::resolver::Resolver;
 use tokio::sync::watch;
 
 use crate::links::address_book::AddressBook;
-use crate::links::convert::{incarnation, incarnation_to_wire, node};
+use crate::links::convert::{decode_node_id, decode_raw_directory_id, directory_id_to_wire};
 use crate::links::wire;
 use crate::security::{CertificateNames, Security};
 
 mod members;
 mod refusal;
-mod visitors;
+mod sessions;
 
-pub(crate) use refusal::{Refusal, Refused, refusal_in};
-pub(crate) use visitors::{Process, Visit, Visitors};
+pub(crate) use refusal::{Refusal, Refused, refusal_from_status};
+pub(crate) use sessions::{Process, Session, Sessions};
 
 /// The version of `proto/raft.proto`. A later one must support this too, for rolling upgrades.
 const PROTOCOL_VERSION: u32 = 1;
 
 /// How long a removed node keeps its streams. A leader that was removed asks another node to take
 /// over, and that message may arrive after the removal is committed here.
-const FAREWELL: Duration = Duration::from_secs(1);
+const GOAWAY: Duration = Duration::from_secs(1);
 
 /// How long an attempt to connect waits for the first address of a name. A later attempt gets the
 /// answer of a slower look-up.
-const LOOKUP_PATIENCE: std::time::Duration = std::time::Duration::from_secs(1);
+const LOOKUP_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(1);
 
 /// The identity of this node, and what it knows about the other nodes.
 #[derive(Debug)]
@@ -52,7 +52,7 @@ pub(crate) struct Identity {
     /// How this node and the others authenticate each other.
     pub(crate) security: Security,
     /// The processes that are connected.
-    visitors: Arc<Visitors>,
+    visitors: Arc<Sessions>,
     /// The members in the logs of this node, which decide who is accepted.
     admission: Mutex<Admission>,
     /// Wakes the open streams when that decision may have changed.
@@ -82,9 +82,9 @@ impl Peer {
 
 impl Identity {
     /// Lets the node call others over this network instead of TCP.
-    pub(crate) fn on(self, network: Option<Arc<dyn Network>>) -> Self {
+    pub(crate) fn with_network(self, network: Option<Arc<dyn Network>>) -> Self {
         let Some(dns) = network.clone() else { return self };
-        let resolver = Resolver::with_lookup(LOOKUP_PATIENCE, move |host| dns.lookup(host));
+        let resolver = Resolver::with_lookup(LOOKUP_TIMEOUT, move |host| dns.lookup(host));
         Self { resolver, network, ..self }
     }
 
@@ -102,7 +102,7 @@ impl Identity {
             incarnation,
             life: random(),
             book,
-            resolver: Resolver::new(LOOKUP_PATIENCE),
+            resolver: Resolver::new(LOOKUP_TIMEOUT),
             network: None,
             security,
             visitors: Arc::default(),
@@ -128,7 +128,7 @@ impl Identity {
             cluster: self.cluster.clone(),
             from: self.id.get(),
             to: to.get(),
-            incarnation: incarnation_to_wire(self.incarnation),
+            incarnation: directory_id_to_wire(self.incarnation),
             members: self.book.to_wire(),
             membership: first.membership,
             membership_index: first.membership_index,
@@ -143,7 +143,7 @@ impl Identity {
     pub(crate) fn welcome(&self) -> wire::Welcome {
         wire::Welcome {
             node: self.id.get(),
-            incarnation: incarnation_to_wire(self.incarnation),
+            incarnation: directory_id_to_wire(self.incarnation),
             members: self.book.to_wire(),
             protocol_version: PROTOCOL_VERSION,
             groups: self.groups_to_wire(),
@@ -164,9 +164,9 @@ impl Identity {
         names: Option<&CertificateNames>,
     ) -> Result<(), Refusal> {
         let Security::Tls(rotation) = &self.security else { return Ok(()) };
-        let needed = rotation.name_of(node(hello.from, "Hello.from")?);
+        let needed = rotation.dns_name(decode_node_id(hello.from, "Hello.from")?);
         let names = names.cloned().unwrap_or_default();
-        if names.contain(&needed) { Ok(()) } else { Err(Refusal::Certificate { names, needed }) }
+        if names.contains(&needed) { Ok(()) } else { Err(Refusal::Certificate { names, needed }) }
     }
 
     /// Checks the protocol version. Call this first, because the version determines the meaning of
@@ -177,17 +177,17 @@ impl Identity {
 
     /// Accepts or refuses a caller by its `Hello`. [`check_certificate`](Self::check_certificate)
     /// checks that the caller is the node that it claims to be.
-    pub(crate) fn check_hello(&self, hello: &wire::Hello) -> Result<Visit, Refusal> {
+    pub(crate) fn check_hello(&self, hello: &wire::Hello) -> Result<Session, Refusal> {
         Self::check_version(hello)?;
         if hello.cluster != self.cluster {
             let (theirs, ours) = (hello.cluster.clone(), self.cluster.clone());
             return Err(Refusal::Cluster { theirs, ours });
         }
-        let meant = node(hello.to, "Hello.to")?;
+        let meant = decode_node_id(hello.to, "Hello.to")?;
         if meant != self.id {
             return Err(Refusal::Target { meant, this: self.id });
         }
-        let id = node(hello.from, "Hello.from")?;
+        let id = decode_node_id(hello.from, "Hello.from")?;
         let first = wire::GroupMembers {
             group: 0,
             membership: hello.membership.clone(),
@@ -195,16 +195,16 @@ impl Identity {
             is_empty: hello.is_empty,
         };
         let groups = std::iter::once(first).chain(hello.groups.iter().cloned());
-        let peer = self.peer(id, &hello.incarnation, hello.life, groups)?;
+        let peer = self.decode_peer(id, &hello.incarnation, hello.life, groups)?;
         if (id, hello.life) == (self.id, self.life) {
             return Err(Refusal::Itself);
         }
-        self.judge(&peer, Admission::admit).inspect_err(|why| {
+        self.check_admission(&peer, Admission::admit).inspect_err(|why| {
             let lists = |it: &GroupMembers| it.cluster.is_some() && it.membership.contains(self.id);
             // A removed member knows this node by its directory.
             let knows = |it: &GroupMembers| it.membership.directory(self.id) == self.directory();
             let groups = &peer.greeting.groups;
-            let is_listed = *why == Refusal::Stranger(id)
+            let is_listed = *why == Refusal::NonMember(id)
                 && groups.iter().any(lists)
                 && !groups.iter().any(knows);
             if is_listed || matches!(why, Refusal::Displaced(_)) {
@@ -215,8 +215,8 @@ impl Identity {
         if hello.life == 0 && self.admission().has_joined() && !self.admission().is_named() {
             return Err(Refusal::Older(id));
         }
-        let (visit, is_first) = Visitors::enter(&self.visitors, peer)?;
-        self.learn_from(&visit.peer, hello.members.clone());
+        let (visit, is_first) = Sessions::open(&self.visitors, peer)?;
+        self.record_peer(&visit.peer, hello.members.clone());
         if is_first {
             // Streams in either direction may lead to its predecessor.
             self.changes.send_replace(());
@@ -225,14 +225,14 @@ impl Identity {
     }
 
     /// Converts what the other node said about itself.
-    fn peer(
+    fn decode_peer(
         &self,
         id: NodeId,
         directory: &bytes::Bytes,
         life: u64,
         groups: impl Iterator<Item = wire::GroupMembers>,
     ) -> Result<Peer, Refusal> {
-        let directory = DirectoryId::new(incarnation(directory)?);
+        let directory = DirectoryId::new(decode_raw_directory_id(directory)?);
         let groups = groups.filter(|members| members.membership.is_some()).map(TryInto::try_into);
         let mut groups: Vec<GroupMembers> = groups.collect::<Result<_, _>>()?;
         groups.sort_by_key(|it| it.group);
@@ -253,7 +253,7 @@ impl Identity {
     }
 
     /// Checks a peer against the logs by this rule, and against the connected processes.
-    fn judge(
+    fn check_admission(
         &self,
         Peer { process, greeting, .. }: &Peer,
         rule: fn(&Admission, &Greeting, Option<DirectoryId>) -> Result<(), NotAdmitted>,
@@ -262,13 +262,19 @@ impl Identity {
         if admission.groups().next().is_none() {
             return Err(Refusal::NoGroup);
         }
-        rule(&admission, greeting, self.last_met(process.id)).map_err(|why| {
+        rule(&admission, greeting, self.last_directory_id(process.id)).map_err(|why| {
             if why == NotAdmitted::OtherDirectory && process.member_since.0 > 0 {
                 return Refusal::Replaced(process.id);
             }
-            Refusal::of(process.id, self.id, why, !admission.may_be(process.id, process.directory))
+            Refusal::from_not_admitted(
+                process.id,
+                self.id,
+                why,
+                !admission.may_be(process.id, process.directory),
+            )
         })?;
-        if admission.is_former_member(greeting) && self.book.given(process.id).is_none() {
+        if admission.is_former_member(greeting) && self.book.operator_address(process.id).is_none()
+        {
             return Err(Refusal::FormerMember(process.id));
         }
         self.visitors.check(process)
@@ -278,10 +284,10 @@ impl Identity {
     pub(crate) async fn until_refused(&self, mut peer: Peer) -> Refusal {
         loop {
             let _ = peer.changes.changed().await; // The sender is in `self`.
-            if matches!(self.judge(&peer, Admission::admit), Err(Refusal::Stranger(_))) {
-                let _ = tokio::time::timeout(FAREWELL, peer.changes.changed()).await;
+            if matches!(self.check_admission(&peer, Admission::admit), Err(Refusal::NonMember(_))) {
+                let _ = tokio::time::timeout(GOAWAY, peer.changes.changed()).await;
             }
-            if let Err(why) = self.judge(&peer, Admission::admit) {
+            if let Err(why) = self.check_admission(&peer, Admission::admit) {
                 return why;
             }
             // Only a handshake records the directory of a node that has become a member since.
@@ -295,17 +301,17 @@ impl Identity {
     }
 
     /// The data directory that a node had when it was last accepted.
-    fn last_met(&self, id: NodeId) -> Option<DirectoryId> {
+    fn last_directory_id(&self, id: NodeId) -> Option<DirectoryId> {
         self.book.get(id).and_then(|contact| contact.directory)
     }
 
     /// Records the addresses and the directory id of an accepted node. If it has this node as a
     /// learner of a group that was to bootstrap here, marks that group as joined.
-    fn learn_from(&self, Peer { greeting, .. }: &Peer, members: Vec<wire::Member>) {
-        self.book.merge_greeting(greeting.from, members);
+    fn record_peer(&self, Peer { greeting, .. }: &Peer, members: Vec<wire::Member>) {
+        self.book.merge_hello(greeting.from, members);
         let mut admission = self.admission();
         if admission.is_member(greeting.from) {
-            self.book.note_directory(greeting.from, greeting.directory);
+            self.book.record_directory(greeting.from, greeting.directory);
         }
         let adds = |it: &&GroupMembers| {
             it.membership.contains(self.id) && !it.membership.is_voter(self.id)
@@ -330,14 +336,14 @@ impl Identity {
     ) -> Result<Peer, Refusal> {
         let welcome = welcome.ok_or(Refusal::NoGreeting)?;
         check_versions(0, welcome.protocol_version.max(1))?;
-        let this = node(welcome.node, "Welcome.node")?;
+        let this = decode_node_id(welcome.node, "Welcome.node")?;
         if this != meant {
             return Err(Refusal::Target { meant, this });
         }
         let peer =
-            self.peer(this, &welcome.incarnation, welcome.life, welcome.groups.into_iter())?;
-        self.judge(&peer, Admission::admit_called)?;
-        self.learn_from(&peer, welcome.members);
+            self.decode_peer(this, &welcome.incarnation, welcome.life, welcome.groups.into_iter())?;
+        self.check_admission(&peer, Admission::admit_called)?;
+        self.record_peer(&peer, welcome.members);
         Ok(peer)
     }
 }

@@ -23,7 +23,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::transport::server::Connected;
 
 use crate::links::throttle::Throttle;
-use crate::links::transport::{Remote, Transport, accept_tls, begins_as_tls};
+use crate::links::transport::{Remote, Transport, accept_tls, is_tls_first_byte};
 use crate::security::{CertificateNames, Security};
 use crate::telemetry::meters::refused_peers;
 
@@ -68,7 +68,7 @@ pub(crate) async fn accept(
                     continue;
                 }
             };
-            let arrival = Arrival { node, address, throttle: Arc::clone(&throttle) };
+            let arrival = PendingConnection { node, address, throttle: Arc::clone(&throttle) };
             let Ok(place) = Arc::clone(&places).try_acquire_owned() else {
                 arrival.refuse(format_args!("{CONNECTIONS_MAX} are open already"));
                 continue;
@@ -105,13 +105,13 @@ pub(crate) async fn accept(
 
 /// An accepted connection that is not checked yet.
 #[derive(Debug)]
-struct Arrival {
+struct PendingConnection {
     node: NodeId,
     address: SocketAddr,
     throttle: Arc<Throttle>,
 }
 
-impl Arrival {
+impl PendingConnection {
     fn refuse(&self, why: impl fmt::Display) {
         let Self { node, address: remote, throttle } = self;
         refused_peers().increment(1);
@@ -135,12 +135,12 @@ pub(crate) struct Connection {
 struct Preface {
     seen: usize,
     timeout: Pin<Box<Sleep>>,
-    arrival: Arrival,
+    arrival: PendingConnection,
 }
 
 impl Connection {
     fn new(
-        arrival: Arrival,
+        arrival: PendingConnection,
         transport: Transport,
         names: Option<CertificateNames>,
         place: OwnedSemaphorePermit,
@@ -156,14 +156,14 @@ impl Connection {
     }
 
     /// Compares the received bytes with the preface.
-    fn check(&mut self, arrived: &[u8]) -> io::Result<()> {
+    fn check_preface(&mut self, arrived: &[u8]) -> io::Result<()> {
         let Some(preface) = &mut self.preface else {
             return Ok(());
         };
         let rest = &PREFACE[preface.seen..];
         let length = rest.len().min(arrived.len());
         if arrived[..length] != rest[..length] {
-            let speaks_tls = preface.seen == 0 && begins_as_tls(arrived[0]);
+            let speaks_tls = preface.seen == 0 && is_tls_first_byte(arrived[0]);
             let why = match (speaks_tls, &self.transport) {
                 (true, Transport::Plain(_)) => "it speaks TLS, and this node was started without",
                 _ => "it does not speak HTTP/2",
@@ -202,7 +202,7 @@ impl AsyncRead for Connection {
         }
         ready!(read)?;
         this.remote.has_read.store(true, Ordering::Relaxed);
-        Poll::Ready(this.check(&buffer.filled()[before..]))
+        Poll::Ready(this.check_preface(&buffer.filled()[before..]))
     }
 }
 

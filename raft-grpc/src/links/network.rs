@@ -20,9 +20,9 @@ use crate::links::forward::Forwarders;
 use crate::links::handshake::Identity;
 use crate::links::listener::{self, ACCEPTED_MAX};
 use crate::links::peer::Links;
-use crate::links::port::port;
+use crate::links::port::port_services;
 use crate::links::service::Service;
-use crate::links::throttle::{Repeats, Throttle};
+use crate::links::throttle::{LogDeduplicator, Throttle};
 use crate::security::Security;
 
 /// How long the streams to other nodes may take to end when the node stops.
@@ -70,12 +70,12 @@ impl Network {
             tasks: tasks.clone(),
             stop: stop.clone(),
             throttle: Arc::new(Throttle::new(Duration::from_secs(1))),
-            refusals: Repeats::default(),
+            refusals: LogDeduplicator::default(),
         };
         let (accepted, connections) = mpsc::channel(ACCEPTED_MAX);
         let (node, security) = (identity.id, identity.security.clone());
         if let Security::Tls(rotation) = &security {
-            tasks.spawn(Arc::clone(rotation).follow(stop.clone()));
+            tasks.spawn(Arc::clone(rotation).watch_files(stop.clone()));
         }
         tasks.spawn(listener::accept(node, listener, security, accepted, stop.clone()));
         let server = Server::builder()
@@ -87,7 +87,7 @@ impl Network {
         let connections = ReceiverStream::new(connections);
         let (of_port, stop) = (tasks.clone(), stop.clone());
         tasks.spawn(async move {
-            let port = port(service, &of_port, draining, stop.clone()).await;
+            let port = port_services(service, &of_port, draining, stop.clone()).await;
             let stopped = stop.cancelled_owned();
             if let Err(error) =
                 server.serve_with_incoming_shutdown(port, connections, stopped).await
@@ -99,12 +99,12 @@ impl Network {
 
     /// Removes the members of a group that does not run here.
     pub(crate) fn leave_group(&self, group: GroupId) {
-        self.identity.update(|admission| admission.leave(group));
+        self.identity.update_admission(|admission| admission.leave(group));
         self.links.leave_group(group);
     }
 
     /// Ends all tasks and releases the port.
-    pub(crate) async fn end(&self) {
+    pub(crate) async fn shutdown(&self) {
         self.stop.cancel();
         self.tasks.close();
         // A connection whose peer does not close it ends by its keepalive timeout.

@@ -26,18 +26,18 @@ use tonic::Streaming;
 use crate::clock::wall_clock;
 use crate::cluster_time::ClusterTime;
 use crate::groups::dispatch::Groups;
-use crate::groups::fair_queue::{OfGroup, Receiver, Sender, fair_queue};
+use crate::groups::fair_queue::{HasGroup, Receiver, Sender, fair_queue};
 use crate::links::connect::{
-    Backoff, FRAME_BYTES_TARGET, KEEPALIVE_TIMEOUT, LinkError, LinkReport, PeerExit, PeerStream,
-    open_peer_stream,
+    Backoff, FRAME_BYTES_TARGET, KEEPALIVE_TIMEOUT, LinkError, LinkLogger, PeerExitDetector,
+    PeerStream, open_peer_stream,
 };
 use crate::links::handshake::{Identity, Peer, Refusal, Refused};
 use crate::links::receipts::ReceiptTimer;
 use crate::links::wire;
 use crate::links::wire::peer_request::Content as Request;
-use crate::queue::Weigh;
-pub(crate) use answer::Answer;
-use lane::{Heartbeats, Lane};
+use crate::queue::ByteSize;
+pub(crate) use answer::HandshakeResult;
+use lane::{Lane, LaneSelector};
 use state::LinkState;
 
 /// The limits of one group's queue for one peer: twice raft-core's pipelining window, the bytes
@@ -103,7 +103,7 @@ pub(crate) struct Links {
 
 #[derive(Debug)]
 struct Link {
-    heartbeats: Heartbeats,
+    heartbeats: LaneSelector,
     urgent: Sender<Envelope>,
     entries: Sender<Envelope>,
     pieces: Sender<Envelope>,
@@ -126,7 +126,7 @@ impl Links {
         let comparing = (Arc::clone(&time), identity.id, stop.clone());
         tasks.spawn(async move {
             let (time, node, stop) = comparing;
-            stop.run_until_cancelled(time.compare(node)).await;
+            stop.run_until_cancelled(time.monitor_skew(node)).await;
         });
         Arc::new(Self {
             time,
@@ -151,7 +151,7 @@ impl Links {
     /// Sets the members of this group. There are links to the members of all groups, and, after a
     /// delay, to no other nodes. A node that is not a member itself connects only to nodes that
     /// have connected to it.
-    pub(crate) fn follow(&self, group: GroupId, membership: &Membership) {
+    pub(crate) fn set_members(&self, group: GroupId, membership: &Membership) {
         let own = self.identity.id;
         let mut groups = self.members.lock().unwrap_or_else(PoisonError::into_inner);
         if groups.get(&group) != Some(membership) {
@@ -165,7 +165,7 @@ impl Links {
         let is_peer = |id| are_peers(&groups, own, id);
         let mut links = self.links_mut();
         for id in membership.nodes().filter(|&id| is_peer(id)) {
-            links.entry(id).or_insert_with(|| self.link(id));
+            links.entry(id).or_insert_with(|| self.spawn_link(id));
         }
         let now = Instant::now();
         for (&id, link) in links.iter_mut() {
@@ -190,7 +190,7 @@ impl Links {
         self.links_mut().retain(|&id, link| is_needed(id, link));
     }
 
-    fn link(&self, peer: NodeId) -> Link {
+    fn spawn_link(&self, peer: NodeId) -> Link {
         let state = Arc::new(LinkState::new(peer));
         let stop = self.stop.child_token();
         let task = |queue| LinkTask {
@@ -200,15 +200,15 @@ impl Links {
             queue,
             state: Arc::clone(&state),
             backoff: Backoff::new(),
-            report: LinkReport::new(self.identity.id, peer),
+            report: LinkLogger::new(self.identity.id, peer),
         };
         let (urgent, queue) = fair_queue(QUEUE_MESSAGES_MAX, QUEUE_BYTES_MAX);
         self.tasks.spawn(task(queue).run(stop.clone()));
         let (entries, queue) = fair_queue(QUEUE_MESSAGES_MAX, QUEUE_BYTES_MAX);
-        self.tasks.spawn(task(queue).run_for_entries(stop.clone()));
+        self.tasks.spawn(task(queue).run_entry_lane(stop.clone()));
         let (pieces, queue) = fair_queue(PIECES_MAX, PIECES_BYTES_MAX);
-        self.tasks.spawn(task(queue).run_for_pieces(stop.clone()));
-        let (heartbeats, _stop) = (Heartbeats::default(), stop.drop_guard());
+        self.tasks.spawn(task(queue).run_chunk_lane(stop.clone()));
+        let (heartbeats, _stop) = (LaneSelector::default(), stop.drop_guard());
         Link { heartbeats, urgent, entries, pieces, state, former_since: None, _stop }
     }
 
@@ -221,53 +221,54 @@ impl Links {
         let queue = match link.heartbeats.lane_of(&envelope) {
             Lane::Urgent => &link.urgent,
             Lane::Entries => &link.entries,
-            Lane::Pieces => &link.pieces,
+            Lane::Chunks => &link.pieces,
         };
         let connected = link.state.is_connected();
         if !connected || queue.try_send(envelope).is_err() {
-            link.state.drop_one();
+            link.state.count_dropped();
         }
     }
 
     /// Connects to a peer at once, because it has connected to this node and so is alive. This node
     /// has accepted it, so it may be a member that this node does not know yet.
-    pub(crate) fn wake(&self, peer: NodeId) {
+    pub(crate) fn connect_now(&self, peer: NodeId) {
         if let Some(link) = self.links_mut().get_mut(&peer) {
             if link.former_since.is_some() {
                 link.former_since = Some(Instant::now());
             }
             return link.state.wake.notify_one();
         }
-        let new = || Link { former_since: Some(Instant::now()), ..self.link(peer) };
+        let new = || Link { former_since: Some(Instant::now()), ..self.spawn_link(peer) };
         self.links_mut().entry(peer).or_insert_with(new);
     }
 
     /// Records that a peer has sent a frame, so that its link is kept: it may be a member that this
     /// node does not know yet. `clock_ms` is the peer's clock.
-    pub(crate) fn heard(&self, peer: NodeId, clock_ms: u64) {
-        self.time.hear(peer, clock_ms);
+    pub(crate) fn on_frame(&self, peer: NodeId, clock_ms: u64) {
+        self.time.record_peer_clock(peer, clock_ms);
         let keep = |link: &Link| link.state.heard.store(true, Ordering::Relaxed);
         let has_link = self.links().get(&peer).map(keep).is_some();
         if !has_link {
-            self.wake(peer); // It was silent for a while, and needs answers now.
+            self.connect_now(peer); // It was silent for a while, and needs answers now.
         }
     }
 
     /// A node that refuses this one, and its reason.
-    pub(crate) fn refusal(&self) -> Option<(NodeId, String)> {
+    pub(crate) fn any_refusal(&self) -> Option<(NodeId, String)> {
         self.links().iter().find_map(|(&id, link)| Some((id, link.state.refusal().clone()?.why)))
     }
 
     /// The last answer of each peer.
-    pub(crate) fn answers(&self) -> Vec<(NodeId, Answer)> {
+    pub(crate) fn handshake_results(&self) -> Vec<(NodeId, HandshakeResult)> {
         self.links().iter().map(|(&id, link)| (id, link.state.answer().clone())).collect()
     }
 
     /// Whether the reachable nodes do not know this node as a member, or no longer.
-    pub(crate) fn is_called_a_stranger(&self) -> bool {
+    pub(crate) fn is_rejected_as_non_member(&self) -> bool {
         let (links, own) = (self.links(), self.identity.id);
-        let excludes =
-            |it: &Refused| it.is(&Refusal::Stranger(own)) || it.is(&Refusal::Replaced(own));
+        let excludes = |it: &Refused| {
+            it.matches(&Refusal::NonMember(own)) || it.matches(&Refusal::Replaced(own))
+        };
         let calls = |link: &Link| link.state.refusal().as_ref().is_some_and(excludes);
         links.values().any(calls) && !links.values().any(|link| link.state.is_connected())
     }
@@ -279,7 +280,7 @@ impl Links {
 
     /// The status of all links, in order of the peers' ids.
     pub(crate) fn statuses(&self) -> Vec<PeerLink> {
-        let clocks = self.time.ahead();
+        let clocks = self.time.peer_offsets_ms();
         let status = |(&id, link): (&NodeId, &Link)| {
             let known = self.identity.book.get(id).unwrap_or_default();
             PeerLink {
@@ -302,7 +303,7 @@ fn are_peers(groups: &BTreeMap<GroupId, Membership>, own: NodeId, id: NodeId) ->
     id != own && groups.values().any(|members| members.contains(own) && members.contains(id))
 }
 
-impl Weigh for Envelope {
+impl ByteSize for Envelope {
     fn size_bytes(&self) -> u64 {
         let bulk = match &self.message {
             Message::AppendEntries { entries, .. } => {
@@ -315,7 +316,7 @@ impl Weigh for Envelope {
     }
 }
 
-impl OfGroup for Envelope {
+impl HasGroup for Envelope {
     fn group(&self) -> GroupId {
         self.group
     }
@@ -329,25 +330,25 @@ struct LinkTask {
     queue: Receiver<Envelope>,
     state: Arc<LinkState>,
     backoff: Backoff,
-    report: LinkReport,
+    report: LinkLogger,
 }
 
 impl LinkTask {
     async fn run(mut self, stop: CancellationToken) {
         stop.run_until_cancelled(async {
-            let mut exit = PeerExit::default();
+            let mut exit = PeerExitDetector::default();
             loop {
                 let Err(why) = self.connect_and_send().await;
                 let was_connected = self.state.connected.send_replace(false);
-                if exit.is_due(was_connected, &why) {
-                    self.groups.tell_gone(self.peer);
+                if exit.should_report(was_connected, &why) {
+                    self.groups.notify_peer_gone(self.peer);
                 }
                 self.discard_queue();
                 *self.state.refusal() = why.refusal();
-                self.state.answer().note_failure(&why);
+                self.state.answer().record_failure(&why);
                 *self.state.error() = Some(why.to_string());
                 self.state.entries.reset(false);
-                self.report.lost(&why);
+                self.report.log_lost(&why);
                 let pause = tokio::time::sleep(self.backoff.next_pause());
                 tokio::select! {
                     () = pause => {}
@@ -365,11 +366,11 @@ impl LinkTask {
         let state = Arc::clone(&self.state);
         let ((requests, mut replies), peer) =
             self.connect(KEEPALIVE_TIMEOUT, &state.urgent).await?;
-        *self.state.answer() = Answer::Welcome(peer.greeting.clone());
+        *self.state.answer() = HandshakeResult::Welcome(peer.greeting.clone());
         let identity = Arc::clone(&self.identity);
         let mut refused = std::pin::pin!(identity.until_refused(peer));
         self.backoff.reset();
-        self.report.connected();
+        self.report.log_connected();
         *self.state.refusal() = None;
         *self.state.error() = None;
         self.state.connected.send_replace(true);
@@ -384,11 +385,11 @@ impl LinkTask {
                 };
                 Ok::<_, LinkError>((room, first))
             };
-            let (room, first) = unless_ended(&mut replies, &state.urgent, next).await??;
+            let (room, first) = unless_stream_ends(&mut replies, &state.urgent, next).await??;
             let content = match first {
                 Some(first) => {
-                    let envelopes = self.with_waiting([first]);
-                    let applied = self.applied(&envelopes);
+                    let envelopes = self.fill_frame([first]);
+                    let applied = self.progress_to_wire(&envelopes);
                     Request::Frame(wire::Frame { envelopes, clock_ms: wall_clock().0, applied })
                 }
                 None => {
@@ -396,7 +397,7 @@ impl LinkTask {
                     Request::Addresses(wire::Addresses { members })
                 }
             };
-            room.send(request(content));
+            room.send(peer_request(content));
         }
     }
 
@@ -411,12 +412,12 @@ impl LinkTask {
         let address = identity.address_of(*peer, self.backoff.failures());
         report.address = address.ok_or(LinkError::NoAddress)?;
         let opened = open_peer_stream(identity, *peer, &report.address, keepalive, timer).await?;
-        identity.book.found(*peer, &known, &report.address);
+        identity.book.record_reached_at(*peer, &known, &report.address);
         Ok(opened)
     }
 
     /// The progress of this node in the groups of these messages.
-    fn applied(&self, envelopes: &[wire::Envelope]) -> Vec<wire::frame::Applied> {
+    fn progress_to_wire(&self, envelopes: &[wire::Envelope]) -> Vec<wire::frame::Applied> {
         let groups: BTreeSet<u64> = envelopes.iter().map(|envelope| envelope.group).collect();
         let applied = |group| {
             let progress = self.groups.progress(GroupId(group))?;
@@ -427,7 +428,7 @@ impl LinkTask {
     }
 
     /// These messages and all that wait, up to the limit of a frame.
-    fn with_waiting(&mut self, taken: impl IntoIterator<Item = Envelope>) -> Vec<wire::Envelope> {
+    fn fill_frame(&mut self, taken: impl IntoIterator<Item = Envelope>) -> Vec<wire::Envelope> {
         let (mut taken, mut envelopes, mut bytes) = (taken.into_iter(), Vec::new(), 0);
         while let Some(envelope) =
             taken.next().or_else(|| (bytes < FRAME_BYTES_TARGET).then(|| self.queue.try_recv())?)
@@ -441,13 +442,13 @@ impl LinkTask {
     /// Drops messages that waited for a lost connection: they are outdated.
     fn discard_queue(&mut self) {
         while self.queue.try_recv().is_some() {
-            self.state.drop_one();
+            self.state.count_dropped();
         }
     }
 }
 
 /// Waits for `next`, but fails if the stream ends first. Receipts reset the timer meanwhile.
-async fn unless_ended<T>(
+async fn unless_stream_ends<T>(
     replies: &mut Streaming<wire::PeerReply>,
     timer: &ReceiptTimer,
     next: impl Future<Output = T>,
@@ -465,7 +466,7 @@ async fn unless_ended<T>(
     }
 }
 
-fn request(content: Request) -> wire::PeerRequest {
+fn peer_request(content: Request) -> wire::PeerRequest {
     let content = Some(content);
     wire::PeerRequest { content }
 }

@@ -37,7 +37,7 @@ const HEALTHY_SERVICES: [&str; 2] = ["", RaftServer::<Service>::NAME];
 
 /// The services of one port. Cheap to clone; each connection gets a clone.
 #[derive(Clone)]
-pub(crate) struct Port {
+pub(crate) struct PortServices {
     raft: RaftServer<Service>,
     health: HealthServer<HealthService>,
     stop: CancellationToken,
@@ -45,24 +45,24 @@ pub(crate) struct Port {
 
 /// Creates the services. Health is `SERVING` until `draining`; on `stop` the streams of its
 /// watchers end.
-pub(crate) async fn port(
+pub(crate) async fn port_services(
     raft: Service,
     tasks: &TaskTracker,
     draining: CancellationToken,
     stop: CancellationToken,
-) -> Port {
+) -> PortServices {
     let reporter = HealthReporter::new();
-    tell(&reporter, ServingStatus::Serving).await;
+    set_health(&reporter, ServingStatus::Serving).await;
     let health = HealthServer::new(HealthService::from_health_reporter(reporter.clone()));
-    tasks.spawn(follow(reporter, draining, stop.clone()));
-    Port {
+    tasks.spawn(report_shutdown(reporter, draining, stop.clone()));
+    PortServices {
         raft: RaftServer::new(raft).max_decoding_message_size(MESSAGE_BYTES_MAX),
         health: health.max_decoding_message_size(QUESTION_BYTES_MAX),
         stop,
     }
 }
 
-fn reflection() -> Builder<'static> {
+fn reflection_builder() -> Builder<'static> {
     Builder::configure()
         .register_encoded_file_descriptor_set(crate::links::wire::DESCRIPTORS)
         .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
@@ -70,31 +70,31 @@ fn reflection() -> Builder<'static> {
 
 /// Answers a client of reflection. The services are built at their first use, because that takes
 /// longer than the rest of a node's start.
-fn reflect(
+fn serve_reflection(
     name: &str,
-    request: http::Request<UntilStopped>,
+    request: http::Request<CancellableBody>,
 ) -> BoxFuture<http::Response<Body>, Infallible> {
     const VALID: &str = "the descriptors were made by the compiler that made the services";
-    static V1: LazyLock<Reflect> = LazyLock::new(|| {
-        let server = reflection().build_v1().expect(VALID);
+    static V1: LazyLock<ReflectionHandler> = LazyLock::new(|| {
+        let server = reflection_builder().build_v1().expect(VALID);
         let server = server.max_decoding_message_size(QUESTION_BYTES_MAX);
         Box::new(move |request| server.clone().call(request))
     });
-    static V1ALPHA: LazyLock<Reflect> = LazyLock::new(|| {
-        let server = reflection().build_v1alpha().expect(VALID);
+    static V1ALPHA: LazyLock<ReflectionHandler> = LazyLock::new(|| {
+        let server = reflection_builder().build_v1alpha().expect(VALID);
         let server = server.max_decoding_message_size(QUESTION_BYTES_MAX);
         Box::new(move |request| server.clone().call(request))
     });
     if name == REFLECTION { V1(request) } else { V1ALPHA(request) }
 }
 
-type Reflect = Box<
-    dyn Fn(http::Request<UntilStopped>) -> BoxFuture<http::Response<Body>, Infallible>
+type ReflectionHandler = Box<
+    dyn Fn(http::Request<CancellableBody>) -> BoxFuture<http::Response<Body>, Infallible>
         + Send
         + Sync,
 >;
 
-async fn tell(reporter: &HealthReporter, status: ServingStatus) {
+async fn set_health(reporter: &HealthReporter, status: ServingStatus) {
     for service in HEALTHY_SERVICES {
         reporter.set_service_status(service, status).await;
     }
@@ -102,20 +102,20 @@ async fn tell(reporter: &HealthReporter, status: ServingStatus) {
 
 /// Reports when the node refuses new requests, and ends the streams of health watchers when the
 /// node stops.
-async fn follow(
+async fn report_shutdown(
     mut reporter: HealthReporter,
     draining: CancellationToken,
     stop: CancellationToken,
 ) {
     stop.run_until_cancelled(draining.cancelled()).await;
-    tell(&reporter, ServingStatus::NotServing).await;
+    set_health(&reporter, ServingStatus::NotServing).await;
     stop.cancelled().await;
     for service in HEALTHY_SERVICES {
         reporter.clear_service_status(service).await;
     }
 }
 
-impl Call<http::Request<Body>> for Port {
+impl Call<http::Request<Body>> for PortServices {
     type Response = http::Response<Body>;
     type Error = Infallible;
     type Future = BoxFuture<Self::Response, Infallible>;
@@ -126,12 +126,12 @@ impl Call<http::Request<Body>> for Port {
 
     fn call(&mut self, request: http::Request<Body>) -> Self::Future {
         let until_stopped =
-            |body| UntilStopped { body, stop: Box::pin(self.stop.clone().cancelled_owned()) };
+            |body| CancellableBody { body, stop: Box::pin(self.stop.clone().cancelled_owned()) };
         // "/package.Service/Method"
         match request.uri().path().split('/').nth(1) {
             Some(HealthServer::<HealthService>::NAME) => self.health.call(request),
-            Some(REFLECTION) => reflect(REFLECTION, request.map(until_stopped)),
-            Some(OLD_REFLECTION) => reflect(OLD_REFLECTION, request.map(until_stopped)),
+            Some(REFLECTION) => serve_reflection(REFLECTION, request.map(until_stopped)),
+            Some(OLD_REFLECTION) => serve_reflection(OLD_REFLECTION, request.map(until_stopped)),
             // For an unknown path this service returns UNIMPLEMENTED.
             _ => self.raft.call(request),
         }
@@ -140,12 +140,12 @@ impl Call<http::Request<Body>> for Port {
 
 /// The requests of one reflection client. They could go on for ever, so they end when the node
 /// stops.
-struct UntilStopped {
+struct CancellableBody {
     body: Body,
     stop: Pin<Box<WaitForCancellationFutureOwned>>,
 }
 
-impl http_body::Body for UntilStopped {
+impl http_body::Body for CancellableBody {
     type Data = <Body as http_body::Body>::Data;
     type Error = <Body as http_body::Body>::Error;
 

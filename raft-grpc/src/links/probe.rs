@@ -4,35 +4,37 @@
 use raft_core::GroupId;
 use tokio::time::{Instant, timeout};
 
-use crate::config::is_sound;
+use crate::admin::{AdminOutcome, AdminSender, LeaderRequest, MembershipEdit, OrderError};
+use crate::config::is_valid_contact;
 use crate::links::connect::{KEEPALIVE_TIMEOUT, LinkError, open_peer_stream};
 use crate::links::handshake::{Identity, Refusal, Refused};
 use crate::links::receipts::ReceiptTimer;
-use crate::orders::{Done, Edit, LeaderOrder, OrderError, Orders};
 
 /// Executes an admin request on this node, unless the request mistakes another node for a member.
-pub(crate) async fn carry_out_checked(
+pub(crate) async fn execute_checked(
     identity: &Identity,
-    orders: &Orders,
+    orders: &AdminSender,
     group: GroupId,
-    order: &LeaderOrder,
+    order: &LeaderRequest,
     deadline: Instant,
-) -> Result<Done, OrderError> {
-    check_member(identity, group, order, deadline).await?;
-    orders.carry_out(order, deadline).await
+) -> Result<AdminOutcome, OrderError> {
+    probe_member(identity, group, order, deadline).await?;
+    orders.execute(order, deadline).await
 }
 
 /// Refuses to add or promote a member if another node answers at the given address. If the member's
 /// directory is recorded, that must answer there, unless it is the member's known address.
-async fn check_member(
+async fn probe_member(
     identity: &Identity,
     group: GroupId,
-    order: &LeaderOrder,
+    order: &LeaderRequest,
     deadline: Instant,
 ) -> Result<(), OrderError> {
     let (id, given) = match order {
-        LeaderOrder::Change(Edit::AddLearner { id, address, .. }) => (*id, Some(address)),
-        LeaderOrder::Change(Edit::Promote(id)) => (*id, None),
+        LeaderRequest::Change(MembershipEdit::AddLearner { id, address, .. }) => {
+            (*id, Some(address))
+        }
+        LeaderRequest::Change(MembershipEdit::Promote(id)) => (*id, None),
         _ => return Ok(()),
     };
     let members = identity.admission().groups().find(|it| it.0 == group).map(|it| it.1.clone());
@@ -40,7 +42,8 @@ async fn check_member(
     // Any node may become a learner whose directory is not recorded yet.
     let is_taken = recorded.is_some() || members.is_some_and(|members| members.is_voter(id));
     let known = identity.book.address(id, 0);
-    let Some(address) = given.or(known.as_ref()).filter(|it| is_taken && is_sound(it, "")) else {
+    let Some(address) = given.or(known.as_ref()).filter(|it| is_taken && is_valid_contact(it, ""))
+    else {
         return Ok(());
     };
     let limit = deadline.saturating_duration_since(Instant::now()) / 2;
@@ -48,12 +51,12 @@ async fn check_member(
     let calling = open_peer_stream(identity, id, address, KEEPALIVE_TIMEOUT, &timer);
     let called = timeout(limit, calling).await;
     let passing = [Refusal::NoGroup, Refusal::NeverMet(identity.id)];
-    let is_passing = |refused: &Refused| passing.iter().any(|it| refused.is(it));
+    let is_passing = |refused: &Refused| passing.iter().any(|it| refused.matches(it));
     let is_member = match called.unwrap_or(Err(LinkError::Silent)) {
         Ok((_, peer)) => recorded.is_none() || peer.process.directory == recorded,
         Err(LinkError::Refused(_)) => false,
         Err(why) => match why.refusal() {
-            Some(refused) if !is_passing(&refused) => refused.is(&Refusal::Itself),
+            Some(refused) if !is_passing(&refused) => refused.matches(&Refusal::Itself),
             _ => recorded.is_none() || known.as_ref() == Some(address),
         },
     };

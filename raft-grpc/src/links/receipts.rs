@@ -51,7 +51,7 @@ impl ReceiptTimer {
     }
 
     /// Whether this connection is stalled while `other` works. A peer that is gone stalls neither.
-    pub(crate) fn is_stalled_beside(&self, other: &Self) -> bool {
+    pub(crate) fn is_stalled_relative_to(&self, other: &Self) -> bool {
         let (own, other) = (*self.since(), *other.since());
         own.zip(other).is_some_and(|(own, other)| other >= own + STALLED_AFTER)
     }

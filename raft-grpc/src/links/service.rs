@@ -12,23 +12,23 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tonic::{Request, Response, Status, Streaming};
 
+use crate::admin::OrderError;
 use crate::error::NotApplied;
 use crate::groups::dispatch::Groups;
 use crate::inbox::Progress;
 use crate::inbox::pending::{Answer, Forwarded, Proposal, Waiter};
 use crate::links::connect::{FRAME_BYTES_TARGET, GREETING_TIMEOUT};
-use crate::links::convert::{answer_to_wire, order_from_wire, order_outcome_to_wire};
+use crate::links::convert::{admin_outcome_to_wire, admin_request_from_wire, answer_to_wire};
 use crate::links::forward::{FRAME_PROPOSALS_MAX, UNDER_WAY_MAX};
-use crate::links::handshake::{Identity, Peer, Refusal, Visit};
+use crate::links::handshake::{Identity, Peer, Refusal, Session};
 use crate::links::peer::Links;
-use crate::links::probe::carry_out_checked;
+use crate::links::probe::execute_checked;
 use crate::links::receipts::{RECEIPTS, send_receipts};
-use crate::links::throttle::{Repeats, Throttle};
+use crate::links::throttle::{LogDeduplicator, Throttle};
 use crate::links::transport::Remote;
 use crate::links::wire;
 use crate::links::wire::raft_server::Raft;
-use crate::orders::OrderError;
-use crate::queue::Refused;
+use crate::queue::SendError;
 use crate::telemetry::meters::refused_peers;
 
 /// How many replies of a stream may wait to be written to the connection.
@@ -46,7 +46,7 @@ pub(crate) struct Service {
     pub(crate) tasks: TaskTracker,
     pub(crate) stop: CancellationToken,
     pub(crate) throttle: Arc<Throttle>,
-    pub(crate) refusals: Repeats,
+    pub(crate) refusals: LogDeduplicator,
 }
 
 #[tonic::async_trait]
@@ -58,23 +58,23 @@ impl Raft for Service {
         request: Request<Streaming<wire::PeerRequest>>,
     ) -> Result<Response<Self::PeerStream>, Status> {
         use wire::peer_request::Content;
-        let remote = Remote::of(&request);
+        let remote = Remote::from_request(&request);
         let has_read = remote.as_ref().map(|remote| Arc::clone(&remote.has_read));
         let has_read = has_read.filter(|_| request.metadata().contains_key(RECEIPTS));
         let mut requests = request.into_inner();
-        let first = within_greeting_timeout(requests.message()).await?;
+        let first = with_hello_timeout(requests.message()).await?;
         let hello = match first.and_then(|request| request.content) {
             Some(Content::Hello(hello)) => Some(hello),
             Some(Content::Frame(_) | Content::Addresses(_)) | None => None,
         };
         let visit = self.admit(remote.as_ref(), hello)?;
-        self.links.time.look_again(visit.peer.process.id);
+        self.links.time.forget_peer_clock(visit.peer.process.id);
         let (replies, stream) = mpsc::channel(REPLIES_MAX);
         let welcome = wire::peer_reply::Content::Welcome(self.identity.welcome());
         let content = Some(welcome);
         let _ = replies.send(Ok(wire::PeerReply { content })).await; // The queue has room.
         let (identity, peer) = (Arc::clone(&self.identity), visit.peer.clone());
-        let messages = Messages {
+        let messages = MessageStream {
             requests,
             groups: Arc::clone(&self.groups),
             visit,
@@ -88,16 +88,16 @@ impl Raft for Service {
         }
         self.tasks.spawn(async move {
             let serve = async {
-                let Some(has_read) = has_read else { return messages.take_in().await };
+                let Some(has_read) = has_read else { return messages.receive_all().await };
                 tokio::select! {
                     biased;
-                    end = messages.take_in() => end,
+                    end = messages.receive_all() => end,
                     never = send_receipts(&has_read, &replies) => match never {},
                 }
             };
             let ended = stop.run_until_cancelled(while_admitted(&identity, peer, serve)).await;
             if let Some(Err(status)) = ended {
-                complain(&throttle, remote.as_ref(), &status);
+                log_stream_end(&throttle, remote.as_ref(), &status);
                 let _ = replies.send(Err(status)).await; // The caller may be gone.
             }
         });
@@ -111,9 +111,9 @@ impl Raft for Service {
         request: Request<Streaming<wire::ForwardRequest>>,
     ) -> Result<Response<Self::ForwardStream>, Status> {
         use wire::forward_request::Content;
-        let remote = Remote::of(&request);
+        let remote = Remote::from_request(&request);
         let mut requests = request.into_inner();
-        let first = within_greeting_timeout(requests.message()).await?;
+        let first = with_hello_timeout(requests.message()).await?;
         let hello = match first.and_then(|request| request.content) {
             Some(Content::Hello(hello)) => Some(hello),
             Some(Content::Proposals(_)) | None => None,
@@ -123,7 +123,7 @@ impl Raft for Service {
         let welcome = wire::forward_reply::Content::Welcome(self.identity.welcome());
         let _ = replies.send(Ok(forward_reply(welcome))).await; // The queue has room.
         let (identity, peer) = (Arc::clone(&self.identity), visit.peer.clone());
-        let forwarding = Forwarding {
+        let forwarding = ProposalStream {
             requests,
             replies: replies.clone(),
             groups: Arc::clone(&self.groups),
@@ -134,7 +134,7 @@ impl Raft for Service {
             let ended =
                 stop.run_until_cancelled(while_admitted(&identity, peer, forwarding.serve())).await;
             if let Some(Err(status)) = ended {
-                complain(&throttle, remote.as_ref(), &status);
+                log_stream_end(&throttle, remote.as_ref(), &status);
                 let _ = replies.send(Err(status)).await; // The caller may be gone.
             }
         });
@@ -145,10 +145,10 @@ impl Raft for Service {
         &self,
         request: Request<wire::OrderRequest>,
     ) -> Result<Response<wire::OrderReply>, Status> {
-        let remote = Remote::of(&request);
+        let remote = Remote::from_request(&request);
         let wire::OrderRequest { hello, timeout_ms, order, group, as_of } = request.into_inner();
         let visit = self.admit(remote.as_ref(), hello)?;
-        let wanted = order_from_wire(order)
+        let wanted = admin_request_from_wire(order)
             .map(|wanted| wanted.with_as_of(as_of.map(LogIndex)))
             .map_err(|why| Status::invalid_argument(format!("malformed order: {why}")))?;
         tracing::info!(target: "raft_grpc::service", node = %self.identity.id, "{} forwards an \
@@ -157,7 +157,7 @@ impl Raft for Service {
         // Ends when the driver ends, at the latest.
         let end = match self.groups.endpoint(GroupId(group)) {
             Some(endpoint) => {
-                carry_out_checked(
+                execute_checked(
                     &self.identity,
                     &endpoint.orders,
                     GroupId(group),
@@ -168,14 +168,18 @@ impl Raft for Service {
             }
             None => Err(OrderError::NotLeader { leader: None }),
         };
-        let (welcome, outcome) = (self.identity.welcome(), order_outcome_to_wire(end));
+        let (welcome, outcome) = (self.identity.welcome(), admin_outcome_to_wire(end));
         Ok(Response::new(wire::OrderReply { welcome: Some(welcome), outcome: Some(outcome) }))
     }
 }
 
 impl Service {
     /// Accepts or refuses a caller by its `Hello`.
-    fn admit(&self, remote: Option<&Remote>, hello: Option<wire::Hello>) -> Result<Visit, Status> {
+    fn admit(
+        &self,
+        remote: Option<&Remote>,
+        hello: Option<wire::Hello>,
+    ) -> Result<Session, Status> {
         let admitted = hello.ok_or(Refusal::NoGreeting).and_then(|hello| {
             let names = remote.and_then(|remote| remote.names.as_deref());
             Identity::check_version(&hello)?;
@@ -184,17 +188,17 @@ impl Service {
         });
         match admitted {
             Ok(visit) => {
-                self.links.wake(visit.peer.process.id);
+                self.links.connect_now(visit.peer.process.id);
                 Ok(visit)
             }
             Err(why) => {
                 if let Refusal::NeverMet(id) = why {
-                    self.links.wake(id); // The peer may be reachable by now.
+                    self.links.connect_now(id); // The peer may be reachable by now.
                 }
                 refused_peers().increment(1);
                 let node = self.identity.id;
                 let remote = remote.map(|remote| tracing::field::display(remote.address));
-                self.refusals.tell(&why.to_string(), || {
+                self.refusals.log_once(&why.to_string(), || {
                     let suppressed = self.throttle.allow();
                     if let Some(suppressed) = suppressed {
                         tracing::warn!(target: "raft_grpc::service", %node, remote, suppressed, "refused a peer: {why}");
@@ -220,7 +224,7 @@ async fn while_admitted(
     }
 }
 
-async fn within_greeting_timeout<T>(
+async fn with_hello_timeout<T>(
     first: impl Future<Output = Result<T, Status>>,
 ) -> Result<T, Status> {
     let first = tokio::time::timeout(GREETING_TIMEOUT, first).await;
@@ -228,7 +232,7 @@ async fn within_greeting_timeout<T>(
 }
 
 /// Logs the end of a stream: a peer that broke a rule gets a warning, a broken connection does not.
-fn complain(throttle: &Throttle, remote: Option<&Remote>, status: &Status) {
+fn log_stream_end(throttle: &Throttle, remote: Option<&Remote>, status: &Status) {
     let remote = remote.map(|remote| tracing::field::display(remote.address));
     if status.code() != tonic::Code::InvalidArgument && status.code() != tonic::Code::OutOfRange {
         tracing::debug!(target: "raft_grpc::service", remote, "a peer's stream broke: {}", status.message());
@@ -238,18 +242,18 @@ fn complain(throttle: &Throttle, remote: Option<&Remote>, status: &Status) {
 }
 
 /// An incoming stream of Raft messages.
-struct Messages {
+struct MessageStream {
     requests: Streaming<wire::PeerRequest>,
     groups: Arc<Groups>,
-    visit: Visit,
+    visit: Session,
     identity: Arc<Identity>,
     links: Arc<Links>,
 }
 
-impl Messages {
+impl MessageStream {
     /// Receives messages until the stream ends. [`Groups`] describes what happens when an inbox is
     /// full.
-    async fn take_in(mut self) -> Result<(), Status> {
+    async fn receive_all(mut self) -> Result<(), Status> {
         while let Some(request) = self.requests.message().await? {
             let frame = match request.content {
                 Some(wire::peer_request::Content::Frame(frame)) => frame,
@@ -261,13 +265,13 @@ impl Messages {
                     return Err(Status::invalid_argument("expected a frame of messages"));
                 }
             };
-            self.links.heard(self.visit.peer.process.id, frame.clock_ms);
+            self.links.on_frame(self.visit.peer.process.id, frame.clock_ms);
             for wire::frame::Applied { group, index, is_full } in frame.applied {
                 let progress = Progress { applied: LogIndex(index), is_full };
                 self.groups.report_progress(GroupId(group), self.visit.peer.process.id, progress);
             }
             let envelopes = frame.envelopes.into_iter();
-            let envelopes = envelopes.map(|envelope| self.check(envelope));
+            let envelopes = envelopes.map(|envelope| self.decode_and_check(envelope));
             let origin = |group| self.visit.peer.origin(group);
             self.groups.deliver(envelopes.collect::<Result<_, _>>()?, origin).await;
         }
@@ -276,7 +280,7 @@ impl Messages {
 
     /// Decodes a message, and checks that its sender and its receiver are the two nodes of this
     /// stream.
-    fn check(&self, envelope: wire::Envelope) -> Result<Envelope, Status> {
+    fn decode_and_check(&self, envelope: wire::Envelope) -> Result<Envelope, Status> {
         let envelope = Envelope::try_from(envelope)
             .map_err(|why| Status::invalid_argument(format!("malformed message: {why}")))?;
         let caller = self.visit.peer.process.id;
@@ -290,14 +294,14 @@ impl Messages {
 }
 
 /// An incoming stream of forwarded proposals.
-struct Forwarding {
+struct ProposalStream {
     requests: Streaming<wire::ForwardRequest>,
     replies: mpsc::Sender<Result<wire::ForwardReply, Status>>,
     groups: Arc<Groups>,
-    _visit: Visit,
+    _visit: Session,
 }
 
-impl Forwarding {
+impl ProposalStream {
     /// Proposes the received commands and sends the answers, until the stream ends. Backpressure:
     /// receives nothing while the queue of answers may lack space.
     async fn serve(mut self) -> Result<(), Status> {
@@ -307,11 +311,11 @@ impl Forwarding {
             let has_room = answers.capacity() >= FRAME_PROPOSALS_MAX;
             tokio::select! {
                 request = self.requests.message(), if has_room => match request? {
-                    Some(request) => self.take_in(request, &answers)?,
+                    Some(request) => self.handle_request(request, &answers)?,
                     None => return Ok(()),
                 },
                 _ = answered.recv_many(&mut ready, UNDER_WAY_MAX) => {
-                    for reply in frames(&mut ready) {
+                    for reply in pack_answers(&mut ready) {
                         if self.replies.send(Ok(reply)).await.is_err() {
                             return Ok(()); // The caller is gone.
                         }
@@ -321,7 +325,7 @@ impl Forwarding {
         }
     }
 
-    fn take_in(
+    fn handle_request(
         &self,
         request: wire::ForwardRequest,
         answers: &mpsc::Sender<(u64, Answer)>,
@@ -348,20 +352,22 @@ impl Forwarding {
 
     /// Queues a proposal, or refuses it at once if the queue is full.
     fn propose(&self, group: GroupId, command: bytes::Bytes, waiter: Waiter) {
-        let Some(endpoint) = self.groups.endpoint(group) else { return waiter.send_away() };
+        let Some(endpoint) = self.groups.endpoint(group) else {
+            return waiter.reject_for_shutdown();
+        };
         if let Err(why) = endpoint.accepts.check(&command) {
             return waiter.answer(Err(why.into()));
         }
         match endpoint.proposals.try_send(Proposal { command, waiter }) {
             Ok(()) => {}
-            Err(Refused::Full(proposal)) => proposal.waiter.answer(Err(NotApplied::Busy.into())),
-            Err(Refused::Closed(proposal)) => proposal.waiter.send_away(),
+            Err(SendError::Full(proposal)) => proposal.waiter.answer(Err(NotApplied::Busy.into())),
+            Err(SendError::Closed(proposal)) => proposal.waiter.reject_for_shutdown(),
         }
     }
 }
 
 /// Packs all available answers into as few frames as their sizes allow.
-fn frames(ready: &mut Vec<(u64, Answer)>) -> Vec<wire::ForwardReply> {
+fn pack_answers(ready: &mut Vec<(u64, Answer)>) -> Vec<wire::ForwardReply> {
     let mut frames = Vec::new();
     let mut answers = Vec::new();
     let mut bytes = 0;

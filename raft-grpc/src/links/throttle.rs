@@ -45,7 +45,7 @@ impl Throttle {
 
 /// Suppresses repeated log lines: a refused node retries every second, for ever.
 #[derive(Debug, Default)]
-pub(crate) struct Repeats {
+pub(crate) struct LogDeduplicator {
     told: Mutex<VecDeque<(String, Instant)>>,
 }
 
@@ -55,15 +55,15 @@ const REPEATED_AFTER: Duration = Duration::from_secs(60);
 /// How many different texts are remembered.
 const WORDS_MAX: usize = 16;
 
-impl Repeats {
+impl LogDeduplicator {
     /// Writes a line, unless the same text was written lately.
-    pub(crate) fn tell(&self, words: &str, write: impl FnOnce() -> bool) {
-        self.tell_at(words, Instant::now(), write);
+    pub(crate) fn log_once(&self, words: &str, write: impl FnOnce() -> bool) {
+        self.log_once_at(words, Instant::now(), write);
     }
 
     /// `write` returns whether it wrote the line. If another limit suppressed it, the text may be
     /// written next time.
-    fn tell_at(&self, words: &str, now: Instant, write: impl FnOnce() -> bool) {
+    fn log_once_at(&self, words: &str, now: Instant, write: impl FnOnce() -> bool) {
         let mut told = self.told.lock().unwrap_or_else(PoisonError::into_inner);
         told.retain(|(_, at)| now.saturating_duration_since(*at) < REPEATED_AFTER);
         if told.iter().any(|(known, _)| known == words) || !write() {
@@ -81,7 +81,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_line_per_period_and_the_rest_counted() {
+    fn throttle_allows_one_line_per_period_and_counts_rest() {
         let throttle = Throttle::new(Duration::from_secs(1));
         let start = Instant::now();
         assert_eq!(throttle.allow_at(start), Some(0));
@@ -92,22 +92,22 @@ mod tests {
     }
 
     #[test]
-    fn the_same_words_are_written_once_a_minute() {
-        let (repeats, start) = (Repeats::default(), Instant::now());
+    fn repeated_log_line_is_written_once_per_minute() {
+        let (repeats, start) = (LogDeduplicator::default(), Instant::now());
         let mut written = Vec::new();
         for second in 0..180 {
             let now = start + Duration::from_secs(second);
-            repeats.tell_at("one", now, || {
+            repeats.log_once_at("one", now, || {
                 second > 4 && {
                     written.push(second);
                     true
                 }
             });
-            repeats.tell_at("two", now, || true);
+            repeats.log_once_at("two", now, || true);
         }
         assert_eq!(written, [5, 65, 125]);
         for number in 0..1000 {
-            repeats.tell_at(&number.to_string(), start + Duration::from_secs(200), || true);
+            repeats.log_once_at(&number.to_string(), start + Duration::from_secs(200), || true);
         }
         assert_eq!(repeats.told.lock().unwrap().len(), WORDS_MAX);
     }

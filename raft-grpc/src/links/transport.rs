@@ -49,7 +49,7 @@ pub(crate) struct Remote {
 
 impl Remote {
     /// The connection on which a request arrived.
-    pub(crate) fn of<T>(request: &tonic::Request<T>) -> Option<Self> {
+    pub(crate) fn from_request<T>(request: &tonic::Request<T>) -> Option<Self> {
         request.extensions().get().cloned()
     }
 }
@@ -62,19 +62,19 @@ pub(crate) async fn accept_tls(
     let acceptor = TlsAcceptor::from(Arc::clone(&credentials.server));
     let accepted = tokio::time::timeout(TLS_HANDSHAKE_TIMEOUT, acceptor.accept(stream)).await;
     let accepted = accepted.map_err(|_| "no TLS handshake in time".to_owned())?;
-    let stream = TlsStream::from(accepted.map_err(|error| why_no_tls(&error))?);
-    let names = names_in(&stream);
+    let stream = TlsStream::from(accepted.map_err(|error| describe_tls_error(&error))?);
+    let names = peer_certificate_names(&stream);
     Ok((Transport::Tls(Box::new(stream)), names))
 }
 
-fn names_in(stream: &TlsStream<Stream>) -> CertificateNames {
+fn peer_certificate_names(stream: &TlsStream<Stream>) -> CertificateNames {
     let certificates = stream.get_ref().1.peer_certificates();
     let own = certificates.and_then(<[_]>::first);
-    own.map(CertificateNames::of).unwrap_or_default()
+    own.map(CertificateNames::from_certificate).unwrap_or_default()
 }
 
 /// Describes why a handshake failed, in plain words for common mistakes.
-fn why_no_tls(error: &io::Error) -> String {
+fn describe_tls_error(error: &io::Error) -> String {
     let cause = error.get_ref().and_then(|cause| cause.downcast_ref::<rustls::Error>());
     match cause {
         Some(rustls::Error::PeerIncompatible(
@@ -93,7 +93,7 @@ fn why_no_tls(error: &io::Error) -> String {
 
 /// Whether a connection that begins with this byte uses TLS. HTTP/2 never begins so: a client
 /// begins with `P`, and a server with the length of its settings, which is short.
-pub(crate) fn begins_as_tls(first: u8) -> bool {
+pub(crate) fn is_tls_first_byte(first: u8) -> bool {
     first == TLS_HANDSHAKE || first == TLS_ALERT
 }
 
@@ -105,12 +105,12 @@ pub(crate) struct Connector {
     network: Option<Arc<dyn Network>>,
     resolver: Resolver,
     connect_timeout: Duration,
-    tls: Option<TlsTo>,
+    tls: Option<TlsTarget>,
 }
 
 /// The certificate name and the credentials for a TLS connection to one node.
 #[derive(Clone)]
-struct TlsTo {
+struct TlsTarget {
     name: String,
     credentials: Arc<Credentials>,
 }
@@ -130,7 +130,7 @@ impl Connector {
         let tls = match security {
             Security::Plaintext => None,
             Security::Tls(rotation) => {
-                Some(TlsTo { name: rotation.name_of(peer), credentials: rotation.current() })
+                Some(TlsTarget { name: rotation.dns_name(peer), credentials: rotation.current() })
             }
         };
         Self { http, network, resolver, connect_timeout, tls }
@@ -146,18 +146,18 @@ impl Connector {
     }
 }
 
-impl TlsTo {
+impl TlsTarget {
     async fn connect(self, stream: Stream) -> io::Result<Transport> {
         let Self { name, credentials } = self;
         let server = ServerName::try_from(name.clone()).map_err(io::Error::other)?;
         let connector = TlsConnector::from(Arc::clone(&credentials.client));
         let connected = connector.connect(server, stream).await;
         let stream = TlsStream::from(
-            connected.map_err(|error| io::Error::new(error.kind(), why_no_tls(&error)))?,
+            connected.map_err(|error| io::Error::new(error.kind(), describe_tls_error(&error)))?,
         );
         // The TLS library checked the name, but would also accept a wildcard.
-        let names = names_in(&stream);
-        if !names.contain(&name) {
+        let names = peer_certificate_names(&stream);
+        if !names.contains(&name) {
             let why = format!("its certificate names {names}, and must name {name}");
             return Err(io::Error::new(io::ErrorKind::PermissionDenied, why));
         }
@@ -166,7 +166,7 @@ impl TlsTo {
 }
 
 impl Service<Uri> for Connector {
-    type Response = TokioIo<Outgoing>;
+    type Response = TokioIo<OutgoingConnection>;
     type Error = tonic::codegen::StdError;
     type Future = Pin<Box<dyn Future<Output = Result<Self::Response, Self::Error>> + Send>>;
 
@@ -182,7 +182,7 @@ impl Service<Uri> for Connector {
                 None => (Transport::Plain(stream), false),
                 Some(tls) => (tls.connect(stream).await?, true),
             };
-            Ok(TokioIo::new(Outgoing { transport, is_checked }))
+            Ok(TokioIo::new(OutgoingConnection { transport, is_checked }))
         })
     }
 }
@@ -190,12 +190,12 @@ impl Service<Uri> for Connector {
 /// A connection that this node has opened. On a plaintext connection the first byte shows whether
 /// the other side uses TLS, which HTTP/2 would report as a frame of the wrong size.
 #[derive(Debug)]
-pub(crate) struct Outgoing {
+pub(crate) struct OutgoingConnection {
     transport: Transport,
     is_checked: bool,
 }
 
-impl AsyncRead for Outgoing {
+impl AsyncRead for OutgoingConnection {
     fn poll_read(
         self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -208,7 +208,7 @@ impl AsyncRead for Outgoing {
             && let Some(&first) = buffer.filled().get(before)
         {
             this.is_checked = true;
-            if begins_as_tls(first) {
+            if is_tls_first_byte(first) {
                 let why = "it speaks TLS, and this node was started without";
                 return Poll::Ready(Err(io::Error::new(io::ErrorKind::InvalidData, why)));
             }
@@ -217,7 +217,7 @@ impl AsyncRead for Outgoing {
     }
 }
 
-impl AsyncWrite for Outgoing {
+impl AsyncWrite for OutgoingConnection {
     fn poll_write(
         self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -326,7 +326,7 @@ mod tests {
     const NAME: &str = "n1.prod.raft.internal";
 
     /// Starts a server whose certificate has these names, and which requests no client certificate.
-    async fn serve(authority: &Authority, names: &[&str]) -> SocketAddr {
+    async fn spawn_tls_server(authority: &Authority, names: &[&str]) -> SocketAddr {
         let (certificate, key) = authority.sign(names, VALID);
         let chain = vec![CertificateDer::from_pem_slice(certificate.as_bytes()).unwrap()];
         let key = PrivateKeyDer::from_pem_slice(key.as_bytes()).unwrap();
@@ -347,7 +347,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_server_must_have_exactly_the_name_that_is_meant() {
+    async fn server_certificate_needs_exact_node_name() {
         let (ours, theirs) = (Authority::new("ours"), Authority::new("theirs"));
         let dir = tempfile::tempdir().unwrap();
         let [ca, certificate, key] =
@@ -362,8 +362,9 @@ mod tests {
             (&ours, &["*.prod.raft.internal"], Some("its certificate names *.prod")),
             (&theirs, &[NAME], Some("UnknownIssuer")),
         ] {
-            let stream = TcpStream::connect(serve(authority, names).await).await.unwrap().into();
-            let to = TlsTo { name: NAME.into(), credentials: Arc::clone(&credentials) };
+            let stream =
+                TcpStream::connect(spawn_tls_server(authority, names).await).await.unwrap().into();
+            let to = TlsTarget { name: NAME.into(), credentials: Arc::clone(&credentials) };
             let refused = to.connect(stream).await.map(|_| ()).map_err(|error| error.to_string());
             match (&refused, refusal) {
                 (Ok(()), None) => {}

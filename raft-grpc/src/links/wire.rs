@@ -18,7 +18,7 @@ include!("wire/raft.v1.rs");
 pub(crate) const DESCRIPTORS: &[u8] = include_bytes!("wire/raft.bin");
 
 #[test]
-fn the_code_is_that_of_the_file() {
+fn generated_code_matches_proto_checksum() {
     let checksum = crc32c::crc32c(include_bytes!("../../proto/raft.proto"));
     assert_eq!(checksum, CHECKSUM, "run cargo run --manifest-path proto/generate/Cargo.toml");
 }

@@ -51,7 +51,7 @@ pub(crate) async fn start_member(
 ) -> (RaftHandle<Count>, NodeTask) {
     let id = NodeId::new(id).expect("not zero");
     let listen = listener.local_addr().expect("it is bound");
-    let io = NodeIo::bound_to(listener).disk(disk);
+    let io = NodeIo::from_tcp_listener(listener).disk(disk);
     super::start_with(io, config(id, listen, peers), Count(0)).await.expect("it starts")
 }
 
@@ -70,12 +70,12 @@ pub(crate) fn config(
 
 /// A disk whose syncs never return after `hang` is called.
 #[derive(Clone)]
-pub(crate) struct Hanging {
+pub(crate) struct HangingDisk {
     disk: SimDisk,
     hangs: Arc<AtomicBool>,
 }
 
-impl Hanging {
+impl HangingDisk {
     pub(crate) fn new() -> Self {
         Self { disk: SimDisk::new(1).for_this_life(), hangs: Arc::default() }
     }
@@ -84,7 +84,7 @@ impl Hanging {
         self.hangs.store(true, Ordering::SeqCst);
     }
 
-    fn file(&self, file: Box<dyn DiskFile>) -> Box<dyn DiskFile> {
+    fn wrap_file(&self, file: Box<dyn DiskFile>) -> Box<dyn DiskFile> {
         Box::new(HangingFile { file, hangs: Arc::clone(&self.hangs) })
     }
 }
@@ -94,17 +94,17 @@ struct HangingFile {
     hangs: Arc<AtomicBool>,
 }
 
-impl Disk for Hanging {
+impl Disk for HangingDisk {
     fn list(&self) -> io::Result<Vec<String>> {
         self.disk.list()
     }
 
     fn create(&self, name: &str) -> io::Result<Box<dyn DiskFile>> {
-        self.disk.create(name).map(|file| self.file(file))
+        self.disk.create(name).map(|file| self.wrap_file(file))
     }
 
     fn open(&self, name: &str) -> io::Result<Box<dyn DiskFile>> {
-        self.disk.open(name).map(|file| self.file(file))
+        self.disk.open(name).map(|file| self.wrap_file(file))
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
@@ -146,7 +146,7 @@ impl DiskFile for HangingFile {
 }
 
 /// Runs `work` in its own runtime, and ends the runtime afterwards. Fails if that takes too long.
-pub(crate) fn in_a_runtime_that_ends<T: Send + 'static, F: Future<Output = T>>(
+pub(crate) fn run_in_own_runtime<T: Send + 'static, F: Future<Output = T>>(
     work: impl FnOnce() -> F + Send + 'static,
 ) -> T {
     let (done, ended) = std::sync::mpsc::channel();

@@ -8,13 +8,13 @@ use raft_core::NodeId;
 use raft_wal::Space;
 use raft_wal::sim::{Fault, FaultRule, Operation, SimDisk};
 
-use super::testing::{Hanging, in_a_runtime_that_ends, start_member, start_on_disk};
+use super::testing::{HangingDisk, run_in_own_runtime, start_member, start_on_disk};
 use super::*;
 use crate::error::{NotApplied, ProposeError, Unknown};
 use crate::handle::Consistency;
 
 #[tokio::test]
-async fn a_failing_disk_ends_the_node_and_everyone_is_answered() {
+async fn disk_error_stops_node_and_answers_all_callers() {
     let peers = BTreeMap::from([(NodeId::new(1).unwrap(), "localhost:1".to_owned())]);
     for (seed, after) in [(1, 0), (2, 1), (3, 2), (4, 7), (5, 20)] {
         let disk = SimDisk::new(seed);
@@ -62,7 +62,7 @@ async fn a_failing_disk_ends_the_node_and_everyone_is_answered() {
 /// The log gets only writes that certainly fit, so it would never need the missing segment and
 /// never report the error itself.
 #[tokio::test]
-async fn a_disk_that_can_make_no_segment_ends_the_node_too() {
+async fn segment_preallocation_error_stops_node() {
     let peers = BTreeMap::from([(NodeId::new(1).unwrap(), "localhost:1".to_owned())]);
     let disk = SimDisk::new(1);
     let (handle, task) = start_on_disk(&disk, peers).await;
@@ -81,7 +81,7 @@ async fn a_disk_that_can_make_no_segment_ends_the_node_too() {
 }
 
 #[tokio::test]
-async fn on_a_full_disk_writes_are_refused_reads_go_on_and_room_is_enough() {
+async fn full_disk_rejects_writes_serves_reads_and_recovers() {
     let peers = BTreeMap::from([(NodeId::new(1).unwrap(), "localhost:1".to_owned())]);
     let disk = SimDisk::new(1);
     let (handle, task) = start_on_disk(&disk, peers).await;
@@ -115,7 +115,7 @@ async fn on_a_full_disk_writes_are_refused_reads_go_on_and_room_is_enough() {
 }
 
 #[tokio::test]
-async fn who_follows_the_state_machine_is_told_what_can_be_read() {
+async fn watched_applied_index_is_already_readable() {
     let peers = BTreeMap::from([(NodeId::new(1).unwrap(), "localhost:1".to_owned())]);
     let (handle, task) = start_on_disk(&SimDisk::new(1), peers).await;
     let mut applied = handle.watch_applied();
@@ -136,9 +136,9 @@ async fn who_follows_the_state_machine_is_told_what_can_be_read() {
 
 /// Otherwise a program that waits for its runtime to end would hang.
 #[test]
-fn a_node_ends_on_a_disk_that_does_not_answer_and_its_runtime_too() {
-    let end = in_a_runtime_that_ends(async || {
-        let disk = Hanging::new();
+fn node_and_runtime_shut_down_despite_hung_disk() {
+    let end = run_in_own_runtime(async || {
+        let disk = HangingDisk::new();
         let peers = BTreeMap::from([(NodeId::new(1).unwrap(), "localhost:1".to_owned())]);
         let listener = TcpListener::bind(("127.0.0.1", 0)).unwrap();
         let (handle, task) = start_member(1, listener, Arc::new(disk.clone()), peers).await;

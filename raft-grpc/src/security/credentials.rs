@@ -43,26 +43,26 @@ impl Credentials {
         };
         let of_ca = |why: &dyn fmt::Display| FileError::new(&ca.path, why);
         let of_certificate = |why: &dyn fmt::Display| FileError::new(&certificate.path, why);
-        let authorities = certificates(&ca.bytes).map_err(|why| of_ca(&why))?;
+        let authorities = parse_certificates(&ca.bytes).map_err(|why| of_ca(&why))?;
         let mut roots = RootCertStore::empty();
         for authority in authorities {
             roots.add(authority).map_err(|why| of_ca(&why))?;
         }
         let roots = Arc::new(roots);
-        let chain = certificates(&certificate.bytes).map_err(|why| of_certificate(&why))?;
+        let chain = parse_certificates(&certificate.bytes).map_err(|why| of_certificate(&why))?;
         let secret = PrivateKeyDer::from_pem_slice(&key.bytes).map_err(|why| {
             FileError::new(&key.path, format_args!("it holds no private key in PEM: {why}"))
         })?;
 
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let verifiers = Verifiers::new(roots, &provider).map_err(|why| of_ca(&why))?;
-        let validity = verifiers.judge(&chain, name).map_err(|why| {
+        let validity = verifiers.verify_chain(&chain, name).map_err(|why| {
             let ca = ca.path.display();
             of_certificate(&format_args!("not with the authorities of {ca}: {why}"))
         })?;
         // The verifiers accept a wildcard, which this protocol does not.
-        let names = CertificateNames::of(&chain[0]);
-        if !names.contain(name) {
+        let names = CertificateNames::from_certificate(&chain[0]);
+        if !names.contains(name) {
             let why = format!("it names {names}, and must name {name}");
             return Err(of_certificate(&why));
         }
@@ -70,15 +70,15 @@ impl Credentials {
             let certificate = certificate.path.display();
             FileError::new(&key.path, format_args!("not with the certificate {certificate}: {why}"))
         };
-        let server = server(&provider, verifiers.client, chain.clone(), secret.clone_key());
-        let client = client(&provider, verifiers.server, chain, secret);
+        let server = server_config(&provider, verifiers.client, chain.clone(), secret.clone_key());
+        let client = client_config(&provider, verifiers.server, chain, secret);
         let (server, client) = (server.map_err(of_key)?, client.map_err(of_key)?);
         Ok(Self { server: Arc::new(server), client: Arc::new(client), validity })
     }
 }
 
 /// Parses at least one certificate.
-fn certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, String> {
+fn parse_certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, String> {
     let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem).collect();
     let found = found.map_err(|why| format!("it is damaged: {why}"))?;
     if found.is_empty() {
@@ -89,7 +89,7 @@ fn certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, String> {
 
 /// No early data and no resumption: every connection must present a certificate, and leaves no
 /// state.
-fn server(
+fn server_config(
     provider: &Arc<CryptoProvider>,
     verifier: Arc<dyn ClientCertVerifier>,
     chain: Vec<CertificateDer<'static>>,
@@ -105,7 +105,7 @@ fn server(
     Ok(config)
 }
 
-fn client(
+fn client_config(
     provider: &Arc<CryptoProvider>,
     verifier: Arc<WebPkiServerVerifier>,
     chain: Vec<CertificateDer<'static>>,
@@ -144,7 +144,11 @@ impl Verifiers {
 
     /// Checks whether other nodes would accept this certificate for `name`, and returns its
     /// validity period.
-    fn judge(&self, chain: &[CertificateDer<'_>], name: &str) -> Result<Validity, rustls::Error> {
+    fn verify_chain(
+        &self,
+        chain: &[CertificateDer<'_>],
+        name: &str,
+    ) -> Result<Validity, rustls::Error> {
         let (own, between) = chain.split_first().ok_or(rustls::Error::NoCertificatesPresented)?;
         let server_name = ServerName::try_from(name.to_owned())
             .map_err(|_| rustls::Error::General(format!("{name} is no DNS name")))?;
@@ -157,7 +161,7 @@ impl Verifiers {
             // Each error has the limit of only one of the certificates.
             for _ in chain {
                 let Err(error) = check(time) else { break };
-                time = time_of_validity(&error).ok_or(error)?;
+                time = nearest_valid_time(&error).ok_or(error)?;
             }
             check(time).map(|()| time)
         };
@@ -166,7 +170,7 @@ impl Verifiers {
 }
 
 /// The nearest time at which the certificate is valid, if its validity period is the only problem.
-fn time_of_validity(error: &rustls::Error) -> Option<u64> {
+fn nearest_valid_time(error: &rustls::Error) -> Option<u64> {
     match error {
         rustls::Error::InvalidCertificate(CertificateError::ExpiredContext {
             not_after, ..

@@ -11,8 +11,8 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use super::credentials::Credentials;
-use super::{TlsFiles, name_of};
-use crate::telemetry::meters::certificate_expires;
+use super::{TlsFiles, dns_name};
+use crate::telemetry::meters::set_certificate_expiry;
 
 /// How often the node logs that its certificate expires soon or has expired.
 const REMIND_INTERVAL: Duration = Duration::from_secs(60 * 60);
@@ -29,7 +29,7 @@ pub(crate) struct Rotation {
 impl Rotation {
     /// Loads the files.
     pub(super) fn open(node: NodeId, cluster: String, paths: TlsFiles) -> Result<Self, FileError> {
-        let name = name_of(&cluster, node);
+        let name = dns_name(&cluster, node);
         let is_running = AtomicBool::new(false);
         let load = move |files: &[Content]| {
             let new = Credentials::load(files, &name)?;
@@ -42,9 +42,9 @@ impl Rotation {
             }
             Ok(new)
         };
-        let files = Arc::new(Followed::open(paths.all(), load)?);
-        certificate_expires(files.current().validity.until);
-        warn_about_access(node, &paths.key);
+        let files = Arc::new(Followed::open(paths.paths(), load)?);
+        set_certificate_expiry(files.current().validity.until);
+        warn_if_world_readable(node, &paths.key);
         Ok(Self { node, cluster, paths, files })
     }
 
@@ -53,23 +53,23 @@ impl Rotation {
     }
 
     /// The DNS name that the certificate of another node of the cluster must have.
-    pub(crate) fn name_of(&self, node: NodeId) -> String {
-        name_of(&self.cluster, node)
+    pub(crate) fn dns_name(&self, node: NodeId) -> String {
+        dns_name(&self.cluster, node)
     }
 
     /// Reloads the files when they change, until `stop`.
-    pub(crate) async fn follow(self: Arc<Self>, stop: CancellationToken) {
-        let follow = Arc::clone(&self.files).follow(|news| self.tell(news));
-        let both = async { tokio::join!(follow, self.remind_for_ever()) };
+    pub(crate) async fn watch_files(self: Arc<Self>, stop: CancellationToken) {
+        let follow = Arc::clone(&self.files).follow(|news| self.log_reload(news));
+        let both = async { tokio::join!(follow, self.monitor_expiry()) };
         stop.run_until_cancelled(both).await;
     }
 
-    async fn remind_for_ever(&self) {
+    async fn monitor_expiry(&self) {
         let mut credentials = self.files.subscribe();
         loop {
             let validity = credentials.borrow_and_update().validity;
-            certificate_expires(validity.until);
-            self.remind(validity);
+            set_certificate_expiry(validity.until);
+            self.log_expiry(validity);
             // Waits for new credentials, or for the next reminder.
             if let Ok(Err(_)) = timeout(REMIND_INTERVAL, credentials.changed()).await {
                 return;
@@ -77,7 +77,7 @@ impl Rotation {
         }
     }
 
-    fn tell(&self, news: News) {
+    fn log_reload(&self, news: News) {
         let Self { node, paths, .. } = self;
         match news {
             News::Replaced => {
@@ -85,7 +85,7 @@ impl Rotation {
                 tracing::info!(%node, %file, "the certificates have changed: new connections use the new ones");
                 // A blocking thread checks the file, because a file system may hang.
                 let (node, key) = (*node, paths.key.clone());
-                drop(raft_env::task::spawn_blocking(move || warn_about_access(node, &key)));
+                drop(raft_env::task::spawn_blocking(move || warn_if_world_readable(node, &key)));
             }
             News::Restored => {
                 tracing::info!(%node, "the certificate files match those in use again");
@@ -99,7 +99,7 @@ impl Rotation {
     }
 
     /// Logs when the certificate expires soon, has expired or is not valid yet.
-    fn remind(&self, validity: Validity) {
+    fn log_expiry(&self, validity: Validity) {
         let Self { node, .. } = self;
         let file = self.paths.certificate.display();
         match validity.at(SystemTime::now()) {
@@ -125,7 +125,7 @@ impl Rotation {
 }
 
 /// Warns if every user of this machine can read the private key.
-fn warn_about_access(node: NodeId, key: &Path) {
+fn warn_if_world_readable(node: NodeId, key: &Path) {
     use std::os::unix::fs::PermissionsExt as _;
     let everyone = |metadata: std::fs::Metadata| metadata.permissions().mode() & 0o004 != 0;
     if std::fs::metadata(key).is_ok_and(everyone) {

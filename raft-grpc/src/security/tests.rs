@@ -12,18 +12,18 @@ fn id(number: u64) -> NodeId {
     NodeId::new(number).unwrap()
 }
 
-fn files([ca, certificate, key]: [PathBuf; 3]) -> TlsFiles {
+fn tls_files([ca, certificate, key]: [PathBuf; 3]) -> TlsFiles {
     TlsFiles { ca, certificate, key }
 }
 
 /// Checks the files that `make` creates, for node 1 of `prod`.
-fn checked(make: impl FnOnce(&std::path::Path) -> [PathBuf; 3]) -> Result<(), String> {
+fn check_files(make: impl FnOnce(&std::path::Path) -> [PathBuf; 3]) -> Result<(), String> {
     let dir = tempfile::tempdir().unwrap();
-    files(make(dir.path())).check("prod", id(1)).map_err(|why| why.to_string())
+    tls_files(make(dir.path())).check("prod", id(1)).map_err(|why| why.to_string())
 }
 
 #[test]
-fn a_name_says_the_cluster_and_the_node() {
+fn node_dns_name_contains_node_id_and_valid_cluster_name() {
     assert_eq!(TlsFiles::node_name("prod", id(3)).unwrap(), "n3.prod.raft.internal");
     let longest = "x".repeat(63);
     assert!(TlsFiles::node_name(&longest, id(u64::MAX)).is_ok());
@@ -34,9 +34,9 @@ fn a_name_says_the_cluster_and_the_node() {
 }
 
 #[test]
-fn the_certificate_must_be_that_of_the_node() {
+fn certificate_must_name_own_node() {
     let authority = Authority::new("ours");
-    let with = |names: &[&str]| checked(|dir| authority.write(dir, "n", names, VALID));
+    let with = |names: &[&str]| check_files(|dir| authority.write(dir, "n", names, VALID));
     assert_eq!(with(&[NAME]), Ok(()));
     assert_eq!(with(&["localhost", "N1.Prod.raft.internal"]), Ok(()), "case means nothing");
     for wrong in [
@@ -54,17 +54,17 @@ fn the_certificate_must_be_that_of_the_node() {
     let (pem, _) = authority.sign(&["*.prod.raft.internal"], VALID);
     use rustls::pki_types::pem::PemObject as _;
     let der = rustls::pki_types::CertificateDer::from_pem_slice(pem.as_bytes()).unwrap();
-    let names = CertificateNames::of(&der);
-    assert!(!names.contain(NAME), "{names}");
-    assert_eq!(CertificateNames::of(&b"nonsense"[..].into()).to_string(), "no node");
+    let names = CertificateNames::from_certificate(&der);
+    assert!(!names.contains(NAME), "{names}");
+    assert_eq!(CertificateNames::from_certificate(&b"nonsense"[..].into()).to_string(), "no node");
 }
 
 #[test]
-fn each_file_that_cannot_be_used_is_named() {
+fn tls_error_names_unusable_file() {
     let (ours, theirs) = (Authority::new("ours"), Authority::new("theirs"));
     let write = |dir: &std::path::Path| ours.write(dir, "n1", &[NAME], VALID);
     let replaced = |which: usize, content: &str| {
-        checked(|dir| {
+        check_files(|dir| {
             let paths = write(dir);
             std::fs::write(&paths[which], content).unwrap();
             paths
@@ -78,7 +78,7 @@ fn each_file_that_cannot_be_used_is_named() {
             let why = replaced(which, content);
             assert!(why.contains(words), "{why}");
         }
-        let missing = checked(|dir| {
+        let missing = check_files(|dir| {
             let paths = write(dir);
             std::fs::remove_file(&paths[which]).unwrap();
             paths
@@ -93,7 +93,7 @@ fn each_file_that_cannot_be_used_is_named() {
     assert!(why.contains("n1.key: not with the certificate"), "{why}");
     assert!(replaced(2, &"x".repeat(2 << 20)).contains("larger than 1 MiB"));
     // Both authorities are trusted during the replacement of an authority.
-    let both = checked(|dir| {
+    let both = check_files(|dir| {
         let paths = write(dir);
         std::fs::write(&paths[0], theirs.pem() + &ours.pem()).unwrap();
         paths
@@ -102,13 +102,13 @@ fn each_file_that_cannot_be_used_is_named() {
 }
 
 #[test]
-fn a_certificate_knows_when_it_is_valid_and_is_used_at_any_time() {
+fn certificate_loads_at_any_time_and_reports_validity() {
     let dir = tempfile::tempdir().unwrap();
     let authority = Authority::new("ours");
     let now = SystemTime::now();
     let validness = |valid| {
-        let paths = files(authority.write(dir.path(), "n1", &[NAME], valid));
-        let read = followed_files::read_all(&paths.all()).unwrap();
+        let paths = tls_files(authority.write(dir.path(), "n1", &[NAME], valid));
+        let read = followed_files::read_all(&paths.paths()).unwrap();
         Credentials::load(&read, NAME).unwrap().validity.at(now)
     };
     assert_eq!(validness(VALID), Validness::Valid);
@@ -121,23 +121,24 @@ fn a_certificate_knows_when_it_is_valid_and_is_used_at_any_time() {
     let early = validness(DAY..9 * DAY);
     assert!(matches!(early, Validness::NotYet(rest) if near(rest, DAY)), "{early:?}");
     // A certificate from another authority is never accepted, expired or not.
-    let paths = files(Authority::new("theirs").write(dir.path(), "n1", &[NAME], -9 * DAY..-DAY));
+    let paths =
+        tls_files(Authority::new("theirs").write(dir.path(), "n1", &[NAME], -9 * DAY..-DAY));
     std::fs::write(&paths.ca, authority.pem()).unwrap();
     assert!(paths.check("prod", id(1)).is_err());
 }
 
 /// Other nodes check the certificates between the node's own and the authority too.
 #[test]
-fn a_chain_is_valid_as_long_as_all_of_it() {
+fn chain_validity_is_intersection_of_its_certificates() {
     let dir = tempfile::tempdir().unwrap();
     let (ours, now) = (Authority::new("ours"), SystemTime::now());
     let validness = |of_delegate, of_node| {
-        let delegate = ours.delegate("delegate", of_delegate);
-        let paths = files(delegate.write(dir.path(), "n1", &[NAME], of_node));
+        let delegate = ours.intermediate("delegate", of_delegate);
+        let paths = tls_files(delegate.write(dir.path(), "n1", &[NAME], of_node));
         let own = std::fs::read_to_string(&paths.certificate).unwrap();
         std::fs::write(&paths.certificate, own + &delegate.pem()).unwrap();
         std::fs::write(&paths.ca, ours.pem()).unwrap();
-        let read = followed_files::read_all(&paths.all()).unwrap();
+        let read = followed_files::read_all(&paths.paths()).unwrap();
         Credentials::load(&read, NAME).unwrap().validity.at(now)
     };
     assert_eq!(validness(VALID, VALID), Validness::Valid);
@@ -154,7 +155,7 @@ fn a_chain_is_valid_as_long_as_all_of_it() {
 }
 
 #[test]
-fn a_certificate_is_called_to_mind_two_weeks_before_its_end_or_in_its_last_third() {
+fn expiry_warning_starts_in_last_two_weeks_or_last_third() {
     let day = DAY.unsigned_abs();
     let at = |from, until, now| Validity { from, until }.at(UNIX_EPOCH + Duration::from_secs(now));
     assert_eq!(at(0, 90 * day, 75 * day), Validness::Valid);

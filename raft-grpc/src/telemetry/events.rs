@@ -46,7 +46,7 @@ impl Events {
 
 /// The driver's side of the events.
 #[derive(Debug)]
-pub(crate) struct Chronicle {
+pub(crate) struct EventBuffer {
     sender: broadcast::Sender<NodeEvent>,
     last: Arc<Mutex<VecDeque<NodeEvent>>>,
     count: u64,
@@ -54,18 +54,18 @@ pub(crate) struct Chronicle {
 
 /// The side of the subscribers.
 #[derive(Debug)]
-pub(crate) struct Readers {
+pub(crate) struct EventReader {
     /// Does not keep the channel open, so that listeners see the end of the node.
     sender: broadcast::WeakSender<NodeEvent>,
     last: Arc<Mutex<VecDeque<NodeEvent>>>,
 }
 
 /// Creates an empty event log.
-pub(crate) fn chronicle() -> (Chronicle, Readers) {
+pub(crate) fn event_buffer() -> (EventBuffer, EventReader) {
     let (sender, _) = broadcast::channel(EVENTS_KEPT);
     let last = Arc::new(Mutex::new(VecDeque::with_capacity(EVENTS_KEPT)));
-    let readers = Readers { sender: sender.downgrade(), last: Arc::clone(&last) };
-    (Chronicle { sender, last, count: 0 }, readers)
+    let readers = EventReader { sender: sender.downgrade(), last: Arc::clone(&last) };
+    (EventBuffer { sender, last, count: 0 }, readers)
 }
 
 fn lock(last: &Mutex<VecDeque<NodeEvent>>) -> MutexGuard<'_, VecDeque<NodeEvent>> {
@@ -73,9 +73,9 @@ fn lock(last: &Mutex<VecDeque<NodeEvent>>) -> MutexGuard<'_, VecDeque<NodeEvent>
     last.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-impl Chronicle {
+impl EventBuffer {
     /// Publishes an event, unless it comes with every message.
-    pub(crate) fn note(&mut self, event: &Event) {
+    pub(crate) fn record(&mut self, event: &Event) {
         if matches!(event, Event::Committed { .. } | Event::Ignored { .. }) {
             return;
         }
@@ -93,9 +93,9 @@ impl Chronicle {
     }
 }
 
-impl Readers {
+impl EventReader {
     /// Subscribes to the events from now on.
-    pub(crate) fn listen(&self) -> Events {
+    pub(crate) fn subscribe(&self) -> Events {
         let receiver = match self.sender.upgrade() {
             Some(sender) => sender.subscribe(),
             // The node has ended, so the subscriber gets a closed channel.
@@ -105,7 +105,7 @@ impl Readers {
     }
 
     /// The last events, the newest last.
-    pub(crate) fn last(&self) -> Vec<NodeEvent> {
+    pub(crate) fn recent(&self) -> Vec<NodeEvent> {
         lock(&self.last).iter().cloned().collect()
     }
 }
@@ -116,33 +116,33 @@ mod tests {
 
     use super::*;
 
-    fn lost(term: u64) -> Event {
+    fn quorum_lost(term: u64) -> Event {
         Event::QuorumLost { term: Term(term) }
     }
 
     #[tokio::test]
-    async fn who_listens_is_told_what_happens_from_then_on_and_of_the_end() {
-        let (mut chronicle, readers) = chronicle();
-        chronicle.note(&lost(1));
-        let mut events = readers.listen();
-        chronicle.note(&Event::Committed { index: LogIndex(7) });
-        chronicle.note(&lost(2));
+    async fn subscriber_gets_later_events_then_end_of_stream() {
+        let (mut chronicle, readers) = event_buffer();
+        chronicle.record(&quorum_lost(1));
+        let mut events = readers.subscribe();
+        chronicle.record(&Event::Committed { index: LogIndex(7) });
+        chronicle.record(&quorum_lost(2));
         let told = events.next().await.unwrap();
-        assert_eq!((told.number, told.event), (2, lost(2)));
+        assert_eq!((told.number, told.event), (2, quorum_lost(2)));
         drop(chronicle);
         assert_eq!(events.next().await, None);
-        assert_eq!(readers.listen().next().await, None);
-        assert_eq!(readers.last().len(), 2);
+        assert_eq!(readers.subscribe().next().await, None);
+        assert_eq!(readers.recent().len(), 2);
     }
 
     #[tokio::test]
-    async fn who_is_slow_loses_the_oldest_and_can_tell() {
-        let (mut chronicle, readers) = chronicle();
-        let mut events = readers.listen();
+    async fn slow_subscriber_loses_oldest_events_and_sees_gap() {
+        let (mut chronicle, readers) = event_buffer();
+        let mut events = readers.subscribe();
         let many = EVENTS_KEPT as u64 + 10;
-        (1..=many).for_each(|term| chronicle.note(&lost(term)));
+        (1..=many).for_each(|term| chronicle.record(&quorum_lost(term)));
         assert_eq!(events.next().await.unwrap().number, 11);
-        let last = readers.last();
+        let last = readers.recent();
         assert_eq!(last.len(), EVENTS_KEPT);
         assert_eq!(last.last().unwrap().number, many);
     }

@@ -35,7 +35,7 @@ impl std::fmt::Debug for StatusGauges {
 
 impl StatusGauges {
     pub(crate) fn new(group: Option<GroupId>) -> Self {
-        describe();
+        describe_metrics();
         let label = |group: GroupId| Label::new("group", group.0.to_string());
         let labels: Vec<Label> = group.into_iter().map(label).collect();
         let leader_changes = metrics::counter!("raft_leader_changes_total", labels.clone());
@@ -53,14 +53,14 @@ impl StatusGauges {
             lagging: Vec::new(),
             labels,
         };
-        gauges.tell_stall(None);
+        gauges.set_stall(None);
         for cause in STALL_CAUSES {
-            gauges.step_downs(cause).increment(0);
+            gauges.step_down_counter(cause).increment(0);
         }
         gauges
     }
 
-    pub(crate) fn tell_stall(&self, now: Option<&str>) {
+    pub(crate) fn set_stall(&self, now: Option<&str>) {
         for cause in STALL_CAUSES {
             let gauge = metrics::gauge!("raft_stalled", self.labels_with("cause", cause));
             gauge.set(u8::from(now == Some(cause)));
@@ -68,15 +68,15 @@ impl StatusGauges {
     }
 
     pub(crate) fn count_step_down(&self, cause: &str) {
-        self.step_downs(cause).increment(1);
+        self.step_down_counter(cause).increment(1);
     }
 
-    fn step_downs(&self, cause: &str) -> Counter {
+    fn step_down_counter(&self, cause: &str) -> Counter {
         metrics::counter!("raft_stall_step_downs_total", self.labels_with("cause", cause))
     }
 
     /// Sets whether the link to a peer works; `None` if there is none any more.
-    pub(crate) fn tell_link(&self, peer: NodeId, is_up: Option<bool>) {
+    pub(crate) fn set_link_up(&self, peer: NodeId, is_up: Option<bool>) {
         let gauge = metrics::gauge!("raft_peer_up", self.labels_with("peer", peer.get()));
         gauge.set(is_up.map_or(f64::NAN, f64::from));
     }
@@ -86,14 +86,14 @@ impl StatusGauges {
     }
 
     /// Counts a change of the leader.
-    pub(crate) fn leader(&mut self, term: Term, leader: NodeId) {
+    pub(crate) fn record_leader(&mut self, term: Term, leader: NodeId) {
         let newest = Some((term, leader));
         let known = std::mem::replace(&mut self.leader, newest);
         self.leader_changes.increment(u64::from(known != newest));
     }
 
     /// Sets all gauges.
-    pub(crate) fn tell(&mut self, status: &Status) {
+    pub(crate) fn update(&mut self, status: &Status) {
         // `f64` is exact up to 2^53.
         self.term.set(status.term.0 as f64);
         self.is_leader.set(f64::from(u8::from(status.role == RoleKind::Leader)));
@@ -101,16 +101,16 @@ impl StatusGauges {
         self.applied_index.set(status.applied.0 as f64);
         for peer in &status.peers {
             let lag = status.last.index.0.saturating_sub(peer.match_index.0);
-            self.lag_of(peer.id).set(lag as f64);
+            self.lag_gauge(peer.id).set(lag as f64);
         }
         // Only a leader knows the lag of its peers, so older values are cleared.
         let gone = |id: &&NodeId| !status.peers.iter().any(|peer| peer.id == **id);
-        self.lagging.iter().filter(gone).for_each(|id| self.lag_of(*id).set(f64::NAN));
+        self.lagging.iter().filter(gone).for_each(|id| self.lag_gauge(*id).set(f64::NAN));
         self.lagging.clear();
         self.lagging.extend(status.peers.iter().map(|peer| peer.id));
     }
 
-    fn lag_of(&self, peer: NodeId) -> Gauge {
+    fn lag_gauge(&self, peer: NodeId) -> Gauge {
         metrics::gauge!("raft_follower_lag_entries", self.labels_with("peer", peer.get()))
     }
 }
@@ -119,8 +119,8 @@ impl Drop for StatusGauges {
     /// Otherwise a node that has ended would seem to lead for ever.
     fn drop(&mut self) {
         self.is_leader.set(0.0);
-        self.tell_stall(None);
-        self.lagging.iter().for_each(|id| self.lag_of(*id).set(f64::NAN));
+        self.set_stall(None);
+        self.lagging.iter().for_each(|id| self.lag_gauge(*id).set(f64::NAN));
     }
 }
 
@@ -140,7 +140,7 @@ impl std::fmt::Debug for RequestMeters {
 
 impl RequestMeters {
     pub(crate) fn new() -> Self {
-        describe();
+        describe_metrics();
         let failed = |outcome: &'static str| {
             let counter = metrics::counter!("raft_proposals_failed_total", "outcome" => outcome);
             counter.increment(0);
@@ -155,7 +155,7 @@ impl RequestMeters {
     }
 
     /// Records the result of a proposal.
-    pub(crate) fn proposed<T>(&self, took: Duration, outcome: &Result<T, ProposeError>) {
+    pub(crate) fn record_proposal<T>(&self, took: Duration, outcome: &Result<T, ProposeError>) {
         match outcome {
             Ok(_) => self.proposal.record(took),
             Err(ProposeError::NotApplied(_)) => self.not_applied.increment(1),
@@ -164,20 +164,20 @@ impl RequestMeters {
     }
 
     /// Records how long a linearizable read waited before it could start.
-    pub(crate) fn read(&self, took: Duration) {
+    pub(crate) fn record_read(&self, took: Duration) {
         self.read_index.record(took);
     }
 }
 
 /// The time to apply the entries that were committed together.
 pub(crate) fn apply_seconds() -> Histogram {
-    describe();
+    describe_metrics();
     metrics::histogram!("apply_seconds")
 }
 
 /// The time to write a snapshot.
 pub(crate) fn snapshot_seconds() -> Histogram {
-    describe();
+    describe_metrics();
     metrics::histogram!("snapshot_seconds")
 }
 
@@ -188,7 +188,7 @@ pub(crate) fn dropped_messages(peer: NodeId) -> Counter {
 
 /// How many seconds the clock of a peer is ahead of this node's clock.
 pub(crate) fn clock_ahead(peer: NodeId) -> Gauge {
-    describe();
+    describe_metrics();
     metrics::gauge!("raft_peer_clock_ahead_seconds", "peer" => peer.get().to_string())
 }
 
@@ -203,7 +203,7 @@ pub(crate) fn undelivered_messages() -> Counter {
 }
 
 /// Cases in which a member's disk lost entries that it had acknowledged.
-pub(crate) fn forgetful_peers() -> Counter {
+pub(crate) fn peers_lost_entries() -> Counter {
     metrics::counter!("raft_peers_lost_entries_total")
 }
 
@@ -217,8 +217,8 @@ pub(crate) fn missing_logs() -> Counter {
 }
 
 /// The end of the validity period of this node's certificate, in seconds since 1970.
-pub(crate) fn certificate_expires(timestamp: u64) {
-    describe();
+pub(crate) fn set_certificate_expiry(timestamp: u64) {
+    describe_metrics();
     // `f64` is exact up to 2^53.
     metrics::gauge!("raft_certificate_expires_timestamp_seconds").set(timestamp as f64);
 }
@@ -234,7 +234,7 @@ fn warn_without_recorder() {
     }
 }
 
-fn describe() {
+fn describe_metrics() {
     use metrics::{describe_counter, describe_gauge};
     static ONCE: Once = Once::new();
     ONCE.call_once(|| {
@@ -279,17 +279,17 @@ fn describe() {
             "raft_peers_lost_entries_total",
             "Times that this leader found a member without entries that it had acknowledged"
         );
-        forgetful_peers().increment(0);
+        peers_lost_entries().increment(0);
         describe_gauge!(
             "raft_certificate_expires_timestamp_seconds",
             "When the certificate of this node expires, in seconds since 1970; only there with TLS"
         );
-        describe_work();
+        describe_request_metrics();
     });
 }
 
 /// Describes the metrics of requests and of the state machine.
-fn describe_work() {
+fn describe_request_metrics() {
     use metrics::{describe_counter, describe_histogram};
     describe_histogram!(
         "raft_proposal_seconds",

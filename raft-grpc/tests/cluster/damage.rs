@@ -5,11 +5,11 @@ use std::os::unix::fs::FileExt as _;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use crate::harness::{Cluster, Counter, Running, wait_for};
+use crate::harness::{Cluster, Counter, RunningNode, wait_for};
 use raft_grpc::StartError;
 
 /// The segment files of a node, in order.
-pub(crate) fn segments(cluster: &Cluster, number: usize) -> Vec<PathBuf> {
+pub(crate) fn segment_paths(cluster: &Cluster, number: usize) -> Vec<PathBuf> {
     let files = fs::read_dir(&cluster.configs[number - 1].data_dir).expect("it has a directory");
     let files = files.map(|file| file.expect("a file").path());
     let is_segment = |path: &PathBuf| {
@@ -22,7 +22,7 @@ pub(crate) fn segments(cluster: &Cluster, number: usize) -> Vec<PathBuf> {
 }
 
 /// Changes a byte in the first batch of a segment, after the two copies of its header.
-pub(crate) fn damage(segment: &PathBuf) {
+pub(crate) fn corrupt_segment(segment: &PathBuf) {
     let file = OpenOptions::new().read(true).write(true).open(segment).expect("it is there");
     let mut byte = [0];
     file.read_exact_at(&mut byte, 2 * 4096 + 150).expect("it is longer");
@@ -30,12 +30,12 @@ pub(crate) fn damage(segment: &PathBuf) {
     file.write_all_at(&byte, 2 * 4096 + 150).expect("it can be written");
 }
 
-fn is_limping(cluster: &Cluster, number: usize) -> bool {
+fn is_degraded(cluster: &Cluster, number: usize) -> bool {
     cluster.handle(number).status().log.limping_until.is_some()
 }
 
 #[test]
-fn damage_to_a_closed_segment_is_found_and_repaired_while_the_node_runs() {
+fn corrupt_closed_segment_is_repaired_while_node_runs() {
     let mut cluster = Cluster::new(3);
     for config in &mut cluster.configs {
         config.segment_bytes = 32 << 10;
@@ -45,32 +45,32 @@ fn damage_to_a_closed_segment_is_found_and_repaired_while_the_node_runs() {
         cluster.start(number);
     }
     let mut commands = 0;
-    while segments(&cluster, 2).len() < 4 {
+    while segment_paths(&cluster, 2).len() < 4 {
         cluster.propose(1, 1).expect("nothing is broken");
         commands += 1;
     }
-    damage(&segments(&cluster, 2)[1]);
+    corrupt_segment(&segment_paths(&cluster, 2)[1]);
     let stats = || cluster.handle(2).status().log.stats;
     wait_for("the damage to be found and repaired", || (stats().repairs > 0).then_some(()));
     assert_eq!(stats().damages, 1);
-    assert!(!is_limping(&cluster, 2), "nothing is lost while it runs");
+    assert!(!is_degraded(&cluster, 2), "nothing is lost while it runs");
     // The node restarts from an undamaged log.
     cluster.kill(2);
     cluster.start(2);
-    assert!(!is_limping(&cluster, 2));
+    assert!(!is_degraded(&cluster, 2));
     assert_eq!(cluster.agreed_state(), (commands, commands));
 }
 
 #[test]
-fn the_only_voter_refuses_to_start_on_a_damaged_log_unless_told_to_accept_the_loss() {
+fn sole_voter_with_corrupt_log_needs_accept_data_loss() {
     let mut cluster = Cluster::started(1);
     for _ in 0..20 {
         cluster.propose(1, 1).expect("nothing is broken");
     }
     cluster.kill(1);
-    let damaged = segments(&cluster, 1).pop().expect("it has a log");
-    damage(&damaged);
-    let refused = Running::start(cluster.configs[0].clone(), Counter::default());
+    let damaged = segment_paths(&cluster, 1).pop().expect("it has a log");
+    corrupt_segment(&damaged);
+    let refused = RunningNode::start(cluster.configs[0].clone(), Counter::default());
     let refusal = refused.err().expect("nobody else has what is lost");
     assert!(matches!(&refusal, StartError::Log(error) if error.is_safety_refusal()), "{refusal}");
     assert!(refusal.to_string().contains("--accept-data-loss"), "{refusal}");

@@ -10,7 +10,7 @@ use raft_grpc::{
     ReadError, RestoreError, StateMachine, SyncState, restore_backup,
 };
 
-use crate::harness::{PATIENCE, id};
+use crate::harness::{TEST_TIMEOUT, id};
 
 const SOON: Duration = Duration::from_millis(100);
 
@@ -26,11 +26,11 @@ struct Database {
 }
 
 impl Database {
-    fn with(fault: &Fault) -> Self {
+    fn with_fault(fault: &Fault) -> Self {
         Self { fault: Arc::clone(fault), ..Self::default() }
     }
 
-    fn enter(&self, method: &str) -> io::Result<()> {
+    fn maybe_fail(&self, method: &str) -> io::Result<()> {
         let (fault, place) = *self.fault.lock().expect("nobody panics with it");
         match fault {
             _ if place != method => Ok(()),
@@ -47,58 +47,62 @@ impl StateMachine for Database {
     }
 
     fn try_apply(&mut self, _: &AppliedEntry) -> io::Result<Bytes> {
-        self.enter("apply").inspect_err(|_| self.batch = 0)?;
+        self.maybe_fail("apply").inspect_err(|_| self.batch = 0)?;
         self.batch += 1;
         Ok(vec![self.saved + self.batch].into())
     }
 
     fn end_batch(&mut self, _: LogPosition) -> io::Result<()> {
         let batch = std::mem::take(&mut self.batch);
-        self.enter("end_batch").map(|()| self.saved += batch)
+        self.maybe_fail("end_batch").map(|()| self.saved += batch)
     }
 
     fn try_saved(&self) -> io::Result<LogPosition> {
-        self.enter("saved").map(|()| LogPosition::ZERO)
+        self.maybe_fail("saved").map(|()| LogPosition::ZERO)
     }
 
     fn sync(&self) -> Option<SyncState> {
-        let this = Self::with(&self.fault);
-        Some(Box::new(move || this.enter("sync").map(|()| LogPosition::ZERO)))
+        let this = Self::with_fault(&self.fault);
+        Some(Box::new(move || this.maybe_fail("sync").map(|()| LogPosition::ZERO)))
     }
 
     fn snapshot(&self) -> Capture {
-        self.enter("snapshot").expect("it can only panic");
-        let (this, saved) = (Self::with(&self.fault), self.saved);
-        Capture::new(move |to| this.enter("its capture").and_then(|()| to.write_all(&[saved])))
+        self.maybe_fail("snapshot").expect("it can only panic");
+        let (this, saved) = (Self::with_fault(&self.fault), self.saved);
+        Capture::new(move |to| this.maybe_fail("its capture").and_then(|()| to.write_all(&[saved])))
     }
 
     fn restore(&self, snapshot: &mut dyn io::Read) -> Result<Self, RestoreError> {
-        self.enter("restore")?;
+        self.maybe_fail("restore")?;
         let mut saved = [0];
         snapshot.read_exact(&mut saved)?;
-        Ok(Self { saved: saved[0], ..Self::with(&self.fault) })
+        Ok(Self { saved: saved[0], ..Self::with_fault(&self.fault) })
     }
 }
 
-fn set(fault: &Fault, what: &'static str, place: &'static str) {
+fn set_fault(fault: &Fault, what: &'static str, place: &'static str) {
     *fault.lock().expect("nobody panics with it") = (what, place);
 }
 
 /// A single node that has applied one command.
-async fn single() -> (LocalCluster<Database>, Fault, tempfile::TempDir) {
+async fn single_node() -> (LocalCluster<Database>, Fault, tempfile::TempDir) {
     let (dir, fault) = (tempfile::tempdir().expect("a directory"), Fault::default());
-    let cluster = LocalCluster::start(dir.path(), 1, |_| Database::with(&fault)).await;
+    let cluster = LocalCluster::start(dir.path(), 1, |_| Database::with_fault(&fault)).await;
     let cluster = cluster.expect("nothing is broken");
-    cluster.node(id(1)).propose_within(Bytes::new(), PATIENCE).await.expect("nothing is broken");
+    cluster
+        .node(id(1))
+        .propose_within(Bytes::new(), TEST_TIMEOUT)
+        .await
+        .expect("nothing is broken");
     (cluster, fault, dir)
 }
 
 #[tokio::test]
-async fn state_without_room_refuses_writes_and_then_applies_each_once() {
+async fn full_state_disk_rejects_writes_then_applies_each_once() {
     for place in ["apply", "end_batch"] {
-        let (cluster, fault, _dir) = single().await;
+        let (cluster, fault, _dir) = single_node().await;
         let node = cluster.node(id(1));
-        set(&fault, "full", place);
+        set_fault(&fault, "full", place);
         let mut in_log = 0;
         while node.propose_within(Bytes::new(), SOON).await != Err(NotApplied::DiskFull.into()) {
             in_log += 1;
@@ -109,55 +113,60 @@ async fn state_without_room_refuses_writes_and_then_applies_each_once() {
             (status.is_ok(), node.query(Consistency::Stale, |it| it.saved).await),
             (true, Ok(1))
         );
-        set(&fault, "", "");
+        set_fault(&fault, "", "");
         let applied = loop {
-            match node.propose_within(Bytes::new(), PATIENCE).await {
+            match node.propose_within(Bytes::new(), TEST_TIMEOUT).await {
                 Err(error) => assert_eq!(error, NotApplied::DiskFull.into()),
                 Ok(applied) => break applied,
             }
         };
         assert!((3..=in_log + 2).contains(&applied.response[0]), "{applied:?} after {in_log}");
-        set(&fault, "full", place);
+        set_fault(&fault, "full", place);
         node.propose_within(Bytes::new(), SOON).await.unwrap_err();
         cluster.shutdown().await.unwrap();
     }
 }
 
 #[tokio::test]
-async fn leader_whose_state_has_no_room_hands_over() {
+async fn leader_with_full_state_disk_transfers_leadership() {
     let (dir, faults) = (tempfile::tempdir().unwrap(), <[Fault; 4]>::default());
-    let machine = |id: raft_grpc::NodeId| Database::with(&faults[id.get() as usize]);
+    let machine = |id: raft_grpc::NodeId| Database::with_fault(&faults[id.get() as usize]);
     let cluster = LocalCluster::start(dir.path(), 3, machine).await.unwrap();
-    let node = cluster.leader(PATIENCE).await.unwrap();
+    let node = cluster.leader(TEST_TIMEOUT).await.unwrap();
     let own = node.status().raft.id;
-    set(&faults[own.get() as usize], "full", "apply");
+    set_fault(&faults[own.get() as usize], "full", "apply");
     let _ = node.propose_within(Bytes::new(), SOON * 10).await;
     let mut status = node.watch_status();
     let moved = status.wait_for(|it| it.raft.leader.is_some_and(|leader| leader != own));
-    drop(tokio::time::timeout(PATIENCE, moved).await.unwrap());
-    let count = node.propose_within(Bytes::new(), PATIENCE).await.unwrap().response[0];
-    set(&faults[own.get() as usize], "", "");
-    assert_eq!(node.read_within(Consistency::Linearizable, PATIENCE).await.unwrap().saved, count);
+    drop(tokio::time::timeout(TEST_TIMEOUT, moved).await.unwrap());
+    let count = node.propose_within(Bytes::new(), TEST_TIMEOUT).await.unwrap().response[0];
+    set_fault(&faults[own.get() as usize], "", "");
+    assert_eq!(
+        node.read_within(Consistency::Linearizable, TEST_TIMEOUT).await.unwrap().saved,
+        count
+    );
     cluster.shutdown().await.unwrap();
 }
 
 #[tokio::test]
-async fn sync_without_room_only_puts_the_snapshot_off() {
-    let (cluster, fault, _dir) = single().await;
-    set(&fault, "full", "sync");
-    cluster.node(id(1)).snapshot(PATIENCE).await.unwrap_err();
-    set(&fault, "", "");
-    cluster.node(id(1)).snapshot(PATIENCE).await.unwrap();
+async fn state_sync_on_full_disk_fails_only_that_snapshot() {
+    let (cluster, fault, _dir) = single_node().await;
+    set_fault(&fault, "full", "sync");
+    cluster.node(id(1)).snapshot(TEST_TIMEOUT).await.unwrap_err();
+    set_fault(&fault, "", "");
+    cluster.node(id(1)).snapshot(TEST_TIMEOUT).await.unwrap();
     cluster.shutdown().await.unwrap();
 }
 
 #[tokio::test]
-async fn batch_that_fails_is_neither_answered_nor_read() {
+async fn failed_batch_is_neither_acknowledged_nor_readable() {
     for (what, place) in [("error", "apply"), ("error", "end_batch"), ("panic", "end_batch")] {
-        let (cluster, fault, _dir) = single().await;
+        let (cluster, fault, _dir) = single_node().await;
         let node = cluster.node(id(1));
-        set(&fault, what, place);
-        assert!(!node.propose_within(Bytes::new(), PATIENCE).await.unwrap_err().is_retry_safe());
+        set_fault(&fault, what, place);
+        assert!(
+            !node.propose_within(Bytes::new(), TEST_TIMEOUT).await.unwrap_err().is_retry_safe()
+        );
         assert_eq!(node.read(Consistency::Stale).await.err(), Some(ReadError::ShuttingDown));
         let end = node.watch_status().wait_for(|_| false).await.map(drop);
         let words = cluster.shutdown().await.unwrap_err().to_string();
@@ -167,16 +176,18 @@ async fn batch_that_fails_is_neither_answered_nor_read() {
 }
 
 #[tokio::test]
-async fn panic_outside_apply_is_named_in_the_last_words() {
+async fn panic_outside_apply_is_named_in_fatal_error() {
     for place in ["snapshot", "sync", "its capture", "saved", "restore"] {
-        let (mut cluster, fault, _dir) = single().await;
+        let (mut cluster, fault, _dir) = single_node().await;
         let node = cluster.node(id(1));
-        node.snapshot(PATIENCE).await.unwrap();
+        node.snapshot(TEST_TIMEOUT).await.unwrap();
         node.propose(Bytes::new()).await.unwrap();
-        set(&fault, "panic", place);
-        let _ = node.snapshot(PATIENCE).await;
+        set_fault(&fault, "panic", place);
+        let _ = node.snapshot(TEST_TIMEOUT).await;
         let words = match cluster.stop(id(1)).await {
-            Ok(()) => cluster.restart(id(1), Database::with(&fault)).await.unwrap_err().to_string(),
+            Ok(()) => {
+                cluster.restart(id(1), Database::with_fault(&fault)).await.unwrap_err().to_string()
+            }
             Err(fatal) => fatal.to_string(),
         };
         assert_eq!(words, format!("the state machine panicked in {place}: boom"));
@@ -184,8 +195,8 @@ async fn panic_outside_apply_is_named_in_the_last_words() {
 }
 
 #[tokio::test]
-async fn backup_of_a_handle_starts_a_new_cluster() {
-    let (old, _, dir) = single().await;
+async fn online_backup_restores_into_new_cluster() {
+    let (old, _, dir) = single_node().await;
     let node = old.node(id(1));
     let before = node.time();
     let last = node.propose(Bytes::new()).await.unwrap().position;
@@ -203,8 +214,8 @@ async fn backup_of_a_handle_starts_a_new_cluster() {
 }
 
 #[tokio::test]
-async fn state_that_is_taken_back_is_gone_from_the_handles() {
-    let (cluster, fault, _dir) = single().await;
+async fn take_state_removes_state_from_all_handles() {
+    let (cluster, fault, _dir) = single_node().await;
     let node = cluster.node(id(1));
     assert_eq!(node.take_state().await.map(|state| state.saved), Some(1));
     assert_eq!(Arc::strong_count(&fault), 1);

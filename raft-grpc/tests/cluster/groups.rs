@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 
 use raft_grpc::{GroupId, Host, NodeConfig};
 
-use crate::harness::{Counter, address, id, number_command, number_in};
+use crate::harness::{Counter, decode_number, free_address, id, number_command};
 
 /// A node can change from one group to several, but not back.
 #[test]
-fn a_directory_with_one_log_becomes_that_of_group_0() {
+fn single_log_directory_migrates_to_group_0() {
     let dir = tempfile::tempdir().expect("a directory");
-    let address = address();
+    let address = free_address();
     let peers = BTreeMap::from([(id(1), address.to_string())]);
     let config = NodeConfig::new("test", id(1), dir.path().join("n1"), address, peers);
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
@@ -24,7 +24,7 @@ fn a_directory_with_one_log_becomes_that_of_group_0() {
         let host = Host::start(config.clone()).await.expect("it starts");
         let (node, _) = host.start_group(GroupId(0), Counter::default()).await.unwrap();
         let applied = node.propose(number_command(2)).await.expect("it is written");
-        assert_eq!(number_in(&applied.response), 7);
+        assert_eq!(decode_number(&applied.response), 7);
         assert_eq!(node.status().incarnation, incarnation, "the others know it by that");
         host.shutdown().await;
 

@@ -5,6 +5,7 @@ mod failing_state;
 mod groups;
 #[path = "../harness/mod.rs"]
 mod harness;
+mod health_and_reflection;
 mod missing_log;
 mod released;
 mod rescue;
@@ -12,6 +13,5 @@ mod saved_state;
 mod shutdown;
 mod snapshots;
 mod synced_state;
-mod synced_storm;
+mod synced_state_faults;
 mod three_nodes;
-mod tools;

@@ -6,25 +6,25 @@ use raft_grpc::{
     Consistency, Fatal, GroupId, Host, NotApplied, RaftHandle, ReadError, RoleKind, WalError,
 };
 
-use crate::harness::{Cluster, Counter, PATIENCE, logs, number_command, wait_for};
+use crate::harness::{Cluster, Counter, TEST_TIMEOUT, logs, number_command, wait_for};
 
-fn until_missed(node: &RaftHandle<Counter>) {
+fn wait_for_missing_log(node: &RaftHandle<Counter>) {
     wait_for("the node to miss its log", || node.missing_log().map(drop));
 }
 
-fn move_away(cluster: &Cluster, number: usize) {
+fn move_data_dir(cluster: &Cluster, number: usize) {
     let dir = &cluster.configs[number - 1].data_dir;
     fs::rename(dir, dir.with_extension("old")).expect("it is there");
 }
 
 #[test]
-fn leader_without_directory_refuses_and_the_others_go_on() {
+fn leader_with_missing_log_rejects_requests_and_fails_over() {
     let mut cluster = Cluster::started(3);
     cluster.propose(1, 5).unwrap();
     let leader = cluster.leader();
-    move_away(&cluster, leader);
+    move_data_dir(&cluster, leader);
     let hit = cluster.take(leader);
-    until_missed(&hit.handle);
+    wait_for_missing_log(&hit.handle);
     let survivor = cluster.leader();
     assert_eq!(cluster.propose(survivor, 1), Ok(6));
 
@@ -34,29 +34,29 @@ fn leader_without_directory_refuses_and_the_others_go_on() {
     assert_eq!(read(Consistency::Linearizable), Err(ReadError::LogMissing));
     assert_eq!(read(Consistency::Stale), Ok(5));
     assert_eq!(hit.handle.status().raft.role, RoleKind::Follower);
-    assert!(logs::lines_with(&["ERROR", "acknowledges nothing more", "is missing"]) > 0);
+    assert!(logs::count_lines_with(&["ERROR", "acknowledges nothing more", "is missing"]) > 0);
 
     cluster.block_on(hit.handle.shutdown());
-    let end = cluster.block_on(hit.life_end());
+    let end = cluster.block_on(hit.wait_for_exit());
     assert!(matches!(*end, Err(Fatal::Disk(WalError::Missing { .. }))), "{end:?}");
 }
 
 #[test]
-fn only_node_without_directory_survives_a_snapshot() {
+fn single_node_with_missing_log_survives_snapshot_request() {
     let cluster = Cluster::started(1);
     cluster.propose(1, 5).unwrap();
-    move_away(&cluster, 1);
+    move_data_dir(&cluster, 1);
     let node = cluster.handle(1);
-    cluster.block_on(node.snapshot(PATIENCE)).unwrap_err();
-    until_missed(&node);
+    cluster.block_on(node.snapshot(TEST_TIMEOUT)).unwrap_err();
+    wait_for_missing_log(&node);
     assert_eq!(node.read_stale().sum, 5);
 }
 
 #[test]
-fn only_node_without_directory_keeps_the_commands_that_it_has_not_applied() {
+fn single_node_with_missing_log_keeps_unapplied_commands() {
     let cluster = Cluster::started(1);
     cluster.propose(1, 5).unwrap();
-    move_away(&cluster, 1);
+    move_data_dir(&cluster, 1);
     let error = cluster.propose(1, 2).unwrap_err();
     let node = cluster.handle(1);
     let applied = node.read_stale().applied();
@@ -68,7 +68,7 @@ fn only_node_without_directory_keeps_the_commands_that_it_has_not_applied() {
 }
 
 #[test]
-fn host_without_directory_acknowledges_in_no_group() {
+fn host_with_missing_directory_acknowledges_in_no_group() {
     let cluster = Cluster::new(1);
     let config = &cluster.configs[0];
     cluster.block_on(async {
@@ -93,12 +93,12 @@ fn host_without_directory_acknowledges_in_no_group() {
 }
 
 #[test]
-fn task_of_node_without_directory_ends_without_shutdown_and_the_state_stays() {
+fn missing_log_ends_node_task_but_keeps_state_readable() {
     let mut cluster = Cluster::started(1);
     cluster.propose(1, 5).unwrap();
-    move_away(&cluster, 1);
+    move_data_dir(&cluster, 1);
     let hit = cluster.take(1);
-    let end = cluster.block_on(hit.life_end());
+    let end = cluster.block_on(hit.wait_for_exit());
     assert!(matches!(*end, Err(Fatal::Disk(WalError::Missing { .. }))), "{end:?}");
     assert!(hit.handle.missing_log().is_some());
     assert_eq!(cluster.block_on(hit.handle.query(Consistency::Stale, |it| it.sum)), Ok(5));

@@ -47,7 +47,7 @@ impl StateMachine for Counter {
     }
 }
 
-fn add(step: u64) -> Bytes {
+fn add_command(step: u64) -> Bytes {
     Bytes::copy_from_slice(&step.to_be_bytes())
 }
 
@@ -77,15 +77,15 @@ fn config(dir: &Path) -> NodeConfig {
 }
 
 #[tokio::test]
-async fn a_program_of_the_first_release_works() {
+async fn first_release_node_api_still_works() {
     let dir = tempfile::tempdir().unwrap();
     let mut cluster = LocalCluster::start(dir.path(), 3, |_| Counter::default()).await.unwrap();
     let leader: RaftHandle<Counter> = cluster.leader(MINUTE).await.unwrap();
     let leader = leader.status().raft.id;
     for node in cluster.nodes() {
-        let Applied { position, response } = node.propose(add(7)).await.unwrap();
+        let Applied { position, response } = node.propose(add_command(7)).await.unwrap();
         assert!(position > LogPosition::ZERO && response.len() <= RESPONSE_BYTES_MAX);
-        node.propose_within(add(7), MINUTE).await.unwrap();
+        node.propose_within(add_command(7), MINUTE).await.unwrap();
     }
     cluster.stop(leader).await.unwrap();
     cluster.restart(leader, Counter::default()).await.unwrap();
@@ -124,11 +124,11 @@ async fn a_program_of_the_first_release_works() {
 }
 
 #[tokio::test]
-async fn a_host_of_the_first_release_works() {
+async fn first_release_host_api_still_works() {
     let dir = tempfile::tempdir().unwrap();
     let host = Host::start(config(dir.path())).await.unwrap();
     let (handle, task) = host.start_group(GroupId(3), Counter::default()).await.unwrap();
-    handle.propose(add(5)).await.unwrap();
+    handle.propose(add_command(5)).await.unwrap();
     host.stop_group(GroupId(3)).await;
     task.wait().await.unwrap();
     let _: SharedDiskStats = host.disk_stats();
@@ -137,7 +137,7 @@ async fn a_host_of_the_first_release_works() {
 }
 
 #[tokio::test]
-async fn a_node_of_the_first_release_restores_a_backup() {
+async fn first_release_backup_api_still_works() {
     let dir = tempfile::tempdir().unwrap();
     let config = config(dir.path());
     let position = LogPosition::new(Term(2), LogIndex(9));
@@ -152,7 +152,7 @@ async fn a_node_of_the_first_release_restores_a_backup() {
 
 /// The errors and their variants that a program may have matched.
 #[test]
-fn the_errors_of_the_first_release_have_their_names() {
+fn first_release_error_variants_still_exist() {
     let _ = start_on::<Counter>;
     let names = |files: TlsFiles| (files.ca, files.certificate, files.key);
     let _ = (names, TlsFiles::node_name, TlsFiles::check, PeerSecurity::Tls);

@@ -2,10 +2,10 @@
 
 use raft_grpc::{Inspector, RescueError, rescue_backup, restore_backup};
 
-use crate::harness::{Cluster, Counter, PATIENCE};
+use crate::harness::{Cluster, Counter, TEST_TIMEOUT};
 
 #[test]
-fn rescue_of_restarted_survivor_has_its_whole_log() {
+fn rescue_of_restarted_survivor_includes_entire_log() {
     let mut old = Cluster::started(3);
     let survivor = old.leader();
     for round in 0..2 {
@@ -13,7 +13,7 @@ fn rescue_of_restarted_survivor_has_its_whole_log() {
             old.propose(survivor, 1).unwrap();
         }
         if round == 0 {
-            old.block_on(old.handle(survivor).snapshot(PATIENCE)).unwrap();
+            old.block_on(old.handle(survivor).snapshot(TEST_TIMEOUT)).unwrap();
         }
     }
     let digest = old.handle(survivor).read_stale().digest;

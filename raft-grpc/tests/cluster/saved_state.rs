@@ -21,18 +21,18 @@ struct Files {
 }
 
 /// A state machine that writes its commands to the disk at the end of each batch.
-struct OnDisk {
+struct DiskMachine {
     disk: Arc<Mutex<Files>>,
     batch: Vec<u64>,
 }
 
-impl OnDisk {
+impl DiskMachine {
     fn open(disk: &Arc<Mutex<Files>>) -> Self {
         Self { disk: Arc::clone(disk), batch: Vec::new() }
     }
 }
 
-impl StateMachine for OnDisk {
+impl StateMachine for DiskMachine {
     fn apply(&mut self, entry: &AppliedEntry) -> Bytes {
         self.batch.push(entry.position.index.0);
         Bytes::new()
@@ -60,11 +60,11 @@ impl StateMachine for OnDisk {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_on_the_disk_is_neither_restored_nor_applied_again() {
+async fn saved_state_is_neither_restored_nor_reapplied() {
     let directory = tempfile::tempdir().unwrap();
     let disk = Arc::<Mutex<Files>>::default();
     let n1 = NodeId::new(1).unwrap();
-    let start = |_| OnDisk::open(&disk);
+    let start = |_| DiskMachine::open(&disk);
     let mut cluster = LocalCluster::start(directory.path(), 1, start).await.unwrap();
     let commands = || (0..20).map(|_| Bytes::new());
     let all = cluster.node(n1).propose_all(commands()).await;
@@ -79,8 +79,8 @@ async fn what_is_on_the_disk_is_neither_restored_nor_applied_again() {
         cluster.stop(n1).await.unwrap();
         let begins_empty = files.commands.is_empty();
         *disk.lock().unwrap() = files;
-        cluster.restart(n1, OnDisk::open(&disk)).await.unwrap();
-        let count = |state: &OnDisk| state.disk.lock().unwrap().commands.len();
+        cluster.restart(n1, DiskMachine::open(&disk)).await.unwrap();
+        let count = |state: &DiskMachine| state.disk.lock().unwrap().commands.len();
         let count = cluster.node(n1).query(Consistency::Linearizable, count).await.unwrap();
         assert_eq!(count, if begins_empty { 20 } else { 40 }, "after the snapshot, or all");
         let now = disk.lock().unwrap().clone();
@@ -91,13 +91,13 @@ async fn what_is_on_the_disk_is_neither_restored_nor_applied_again() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_state_of_another_log_is_refused() {
+async fn saved_state_of_another_log_is_refused() {
     let directory = tempfile::tempdir().unwrap();
     let disk = Arc::<Mutex<Files>>::default();
     let elsewhere = LogPosition::new(Term(99), LogIndex(3));
     disk.lock().unwrap().saved = elsewhere;
     let n1 = NodeId::new(1).unwrap();
-    let start = |_| OnDisk::open(&disk);
+    let start = |_| DiskMachine::open(&disk);
     let refused = LocalCluster::start(directory.path(), 1, start).await.unwrap_err().to_string();
     assert!(refused.contains("another log"), "{refused}");
 
@@ -107,7 +107,7 @@ async fn the_state_of_another_log_is_refused() {
     cluster.node(n1).propose_all((0..5).map(|_| Bytes::new())).await;
     cluster.stop(n1).await.unwrap();
     disk.lock().unwrap().saved = elsewhere;
-    cluster.restart(n1, OnDisk::open(&disk)).await.unwrap();
+    cluster.restart(n1, DiskMachine::open(&disk)).await.unwrap();
     cluster.node(n1).propose(Bytes::new()).await.unwrap_err();
     let end = cluster.shutdown().await.unwrap_err().to_string();
     assert!(end.contains("another log"), "{end}");

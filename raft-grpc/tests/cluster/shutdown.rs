@@ -4,7 +4,7 @@ use std::net::TcpListener;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use crate::harness::{Cluster, Counter, PATIENCE, Running, number_command};
+use crate::harness::{Cluster, Counter, RunningNode, TEST_TIMEOUT, number_command};
 use bytes::Bytes;
 use raft_grpc::{
     AppliedEntry, Capture, Consistency, Fatal, NotApplied, ProposeError, ReadError, RestoreError,
@@ -12,7 +12,7 @@ use raft_grpc::{
 };
 
 #[test]
-fn a_shutdown_answers_every_waiter_and_releases_everything() {
+fn shutdown_answers_all_waiters_and_releases_resources() {
     let mut cluster = Cluster::started(3);
     let leader = cluster.leader();
     cluster.propose(cluster.follower(), 0).expect("nothing is broken");
@@ -54,7 +54,7 @@ fn a_shutdown_answers_every_waiter_and_releases_everything() {
     let outcomes: Vec<_> = outcomes.into_iter().map(|(_, outcome)| outcome).collect();
     let applied = outcomes.iter().filter(|outcome| outcome.is_ok()).count() as u64;
     let unknown = outcomes.iter().filter(|o| matches!(o, Err(ProposeError::Unknown(_)))).count();
-    assert!(cluster.block_on(node.life_end()).is_ok());
+    assert!(cluster.block_on(node.wait_for_exit()).is_ok());
 
     let read = cluster.block_on(async {
         let handle = node.handle.clone();
@@ -70,12 +70,12 @@ fn a_shutdown_answers_every_waiter_and_releases_everything() {
 }
 
 /// A state machine that blocks until the gate is opened, or panics.
-struct Stubborn {
+struct GatedMachine {
     gate: Arc<Mutex<()>>,
     applied: u64,
 }
 
-impl StateMachine for Stubborn {
+impl StateMachine for GatedMachine {
     fn apply(&mut self, entry: &AppliedEntry) -> Bytes {
         assert_ne!(entry.command, "panic", "as asked");
         drop(self.gate.lock());
@@ -93,17 +93,17 @@ impl StateMachine for Stubborn {
     }
 }
 
-fn stubborn(cluster: &Cluster) -> (Running<Stubborn>, Arc<Mutex<()>>) {
+fn start_gated_node(cluster: &Cluster) -> (RunningNode<GatedMachine>, Arc<Mutex<()>>) {
     let gate = Arc::new(Mutex::new(()));
-    let machine = Stubborn { gate: Arc::clone(&gate), applied: 0 };
-    let node = Running::start(cluster.configs[0].clone(), machine).expect("the node starts");
+    let machine = GatedMachine { gate: Arc::clone(&gate), applied: 0 };
+    let node = RunningNode::start(cluster.configs[0].clone(), machine).expect("the node starts");
     (node, gate)
 }
 
 #[test]
-fn overload_is_refused_at_the_door_and_nothing_that_was_taken_is_lost() {
+fn overload_returns_busy_and_loses_no_accepted_command() {
     let cluster = Cluster::new(1);
-    let (node, gate) = stubborn(&cluster);
+    let (node, gate) = start_gated_node(&cluster);
     cluster.block_on(node.handle.propose(Bytes::new())).expect("nothing is broken");
     let closed = gate.lock().expect("nobody panicked");
     let command = Bytes::from(vec![0; 64 << 10]);
@@ -114,7 +114,7 @@ fn overload_is_refused_at_the_door_and_nothing_that_was_taken_is_lost() {
         // inbox.
         for _ in 0..4096 {
             let (handle, command) = (node.handle.clone(), command.clone());
-            tasks.spawn(async move { handle.propose_within(command, PATIENCE).await });
+            tasks.spawn(async move { handle.propose_within(command, TEST_TIMEOUT).await });
         }
         while busy < 1024 {
             let outcome = tasks.join_next().await.expect("there are more").expect("no panic");
@@ -133,13 +133,13 @@ fn overload_is_refused_at_the_door_and_nothing_that_was_taken_is_lost() {
 }
 
 #[test]
-fn a_state_machine_that_panics_stops_the_node_and_nobody_waits_for_ever() {
+fn state_machine_panic_stops_node_and_answers_callers() {
     let cluster = Cluster::new(1);
-    let (node, _gate) = stubborn(&cluster);
+    let (node, _gate) = start_gated_node(&cluster);
     cluster.block_on(async {
         let outcome = node.handle.propose(Bytes::from_static(b"panic")).await;
         assert_eq!(outcome, Err(Unknown::ShuttingDown.into()));
-        let end = node.life_end().await;
+        let end = node.wait_for_exit().await;
         assert!(matches!(*end, Err(Fatal::StateMachinePanicked)), "{end:?}");
         let outcome = node.handle.propose(Bytes::new()).await;
         assert_eq!(outcome, Err(NotApplied::ShuttingDown.into()));
@@ -148,9 +148,9 @@ fn a_state_machine_that_panics_stops_the_node_and_nobody_waits_for_ever() {
 
 /// A state machine whose commands begin with the version of the program that knows them.
 #[derive(Default)]
-struct OfVersion<const VERSION: u8>(Vec<Bytes>);
+struct VersionedMachine<const VERSION: u8>(Vec<Bytes>);
 
-impl<const VERSION: u8> StateMachine for OfVersion<VERSION> {
+impl<const VERSION: u8> StateMachine for VersionedMachine<VERSION> {
     fn apply(&mut self, entry: &AppliedEntry) -> Bytes {
         self.0.push(entry.command.clone());
         Bytes::new()
@@ -170,11 +170,12 @@ impl<const VERSION: u8> StateMachine for OfVersion<VERSION> {
 }
 
 #[test]
-fn a_node_that_is_too_old_for_its_log_stops_and_a_newer_one_goes_on() {
+fn unknown_command_stops_old_node_until_upgrade() {
     let cluster = Cluster::new(1);
     let commands: [&'static [u8]; 3] = [b"\x01a", b"\x02b", b"\x01c"];
     let config = || cluster.configs[0].clone();
-    let new = Running::start(config(), OfVersion::<2>::default()).expect("nothing is broken");
+    let new =
+        RunningNode::start(config(), VersionedMachine::<2>::default()).expect("nothing is broken");
     cluster.block_on(async {
         for command in commands {
             new.handle.propose(Bytes::from_static(command)).await.expect("it is known");
@@ -184,8 +185,9 @@ fn a_node_that_is_too_old_for_its_log_stops_and_a_newer_one_goes_on() {
         new.handle.shutdown().await;
     });
     drop(new);
-    let old = Running::start(config(), OfVersion::<1>::default()).expect("the log is sound");
-    let end = cluster.block_on(old.life_end());
+    let old =
+        RunningNode::start(config(), VersionedMachine::<1>::default()).expect("the log is sound");
+    let end = cluster.block_on(old.wait_for_exit());
     assert!(matches!(*end, Err(Fatal::UnknownCommand { .. })), "{end:?}");
     assert_eq!(
         old.handle.read_stale().0,
@@ -193,18 +195,19 @@ fn a_node_that_is_too_old_for_its_log_stops_and_a_newer_one_goes_on() {
         "what came before is there, and nothing behind"
     );
     drop((end, old));
-    let new = Running::start(config(), OfVersion::<2>::default()).expect("the log is sound");
+    let new =
+        RunningNode::start(config(), VersionedMachine::<2>::default()).expect("the log is sound");
     let read = cluster.block_on(new.handle.read(Consistency::Linearizable)).expect("it leads");
     assert_eq!(read.0, commands);
 }
 
 #[test]
-fn two_nodes_on_one_directory_and_two_on_one_port_are_refused() {
+fn start_fails_if_directory_or_port_is_in_use() {
     let cluster = Cluster::started(1);
     let refused = |change: fn(&mut raft_grpc::NodeConfig)| {
         let mut config = cluster.configs[0].clone();
         change(&mut config);
-        let refused = Running::start(config, Counter::default());
+        let refused = RunningNode::start(config, Counter::default());
         refused.err().expect("it is refused")
     };
     let error = refused(|_| {});

@@ -6,7 +6,7 @@ use crate::harness::{Cluster, number_command, wait_for};
 use raft_grpc::{Consistency, LogIndex};
 
 /// A cluster whose nodes take snapshots often and keep few of the entries that these contain.
-fn forgetful(size: usize) -> Cluster {
+fn compacting_cluster(size: usize) -> Cluster {
     let mut cluster = Cluster::new(size);
     for config in &mut cluster.configs {
         config.segment_bytes = 64 << 10;
@@ -20,7 +20,7 @@ fn forgetful(size: usize) -> Cluster {
 }
 
 /// Adds 1 `times` times, with a hundred clients.
-fn count(cluster: &Cluster, at: usize, times: u64) {
+fn increment(cluster: &Cluster, at: usize, times: u64) {
     cluster.block_on(async {
         let mut tasks = tokio::task::JoinSet::new();
         for client in 0..100 {
@@ -38,20 +38,20 @@ fn count(cluster: &Cluster, at: usize, times: u64) {
     });
 }
 
-fn base(cluster: &Cluster, number: usize) -> LogIndex {
+fn log_base(cluster: &Cluster, number: usize) -> LogIndex {
     cluster.handle(number).status().raft.base.index
 }
 
-fn segments(dir: &Path) -> usize {
+fn segment_count(dir: &Path) -> usize {
     let files = std::fs::read_dir(dir).expect("a data directory");
     let names = files.map(|file| file.expect("a file").file_name());
     names.filter(|name| name.to_string_lossy().starts_with("segment-")).count()
 }
 
 /// Checks that all nodes have the same state, which reflects `commands` commands.
-fn agree(cluster: &Cluster, commands: u64) {
+fn assert_states_equal(cluster: &Cluster, commands: u64) {
     let mut digests = Vec::new();
-    for number in cluster.running() {
+    for number in cluster.running_nodes() {
         let handle = cluster.handle(number);
         let state = cluster.block_on(async {
             let state = handle.read(Consistency::Linearizable).await.expect("it can be read");
@@ -64,18 +64,18 @@ fn agree(cluster: &Cluster, commands: u64) {
 }
 
 #[test]
-fn the_log_is_let_go_of_and_a_start_goes_on_from_the_snapshot() {
-    let mut cluster = forgetful(3);
-    count(&cluster, 1, 5_000);
+fn log_is_compacted_and_restart_begins_at_snapshot() {
+    let mut cluster = compacting_cluster(3);
+    increment(&cluster, 1, 5_000);
     wait_for("all to let go of most of the log", || {
-        (1..=3).all(|number| base(&cluster, number) > LogIndex(3_000)).then_some(())
+        (1..=3).all(|number| log_base(&cluster, number) > LogIndex(3_000)).then_some(())
     });
     for number in 1..=3 {
         let dir = cluster.dir.path().join(format!("n{number}"));
         // A segment is deleted once two later snapshots exist.
-        wait_for("segments to be dropped", || (segments(&dir) <= 6).then_some(()));
+        wait_for("segments to be dropped", || (segment_count(&dir) <= 6).then_some(()));
     }
-    agree(&cluster, 5_000);
+    assert_states_equal(&cluster, 5_000);
     for number in 1..=3 {
         cluster.kill(number);
     }
@@ -84,6 +84,6 @@ fn the_log_is_let_go_of_and_a_start_goes_on_from_the_snapshot() {
         let machine = cluster.handle(number).read_stale().applied();
         assert!(machine.index > LogIndex(3_000), "it starts with the snapshot: {machine}");
     }
-    count(&cluster, 2, 10);
-    agree(&cluster, 5_010);
+    increment(&cluster, 2, 10);
+    assert_states_equal(&cluster, 5_010);
 }

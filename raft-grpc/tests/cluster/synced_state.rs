@@ -11,7 +11,7 @@ use raft_grpc::{
     Term, rescue_backup,
 };
 
-use crate::harness::{Cluster, Running, wait_for};
+use crate::harness::{Cluster, RunningNode, wait_for};
 
 const MINUTE: Duration = Duration::from_secs(60);
 const COPY_BYTES: usize = 8 << 20;
@@ -109,7 +109,7 @@ async fn add_100(node: &RaftHandle<Sum>) {
     assert!(node.propose_all(commands).await.iter().all(Result::is_ok));
 }
 
-fn config(config: &mut NodeConfig) {
+fn configure_snapshots(config: &mut NodeConfig) {
     (config.snapshot_after_bytes, config.trailing_bytes_max) = (32 << 10, 1 << 10);
     config.request_timeout = MINUTE;
     // The tests expect one leader. Filling large segments with zeros can stall a busy machine.
@@ -117,7 +117,7 @@ fn config(config: &mut NodeConfig) {
 }
 
 /// Three nodes, with the states on their disks: the leader, and the number of a follower.
-struct Three {
+struct ThreeNodes {
     _directory: tempfile::TempDir,
     cluster: LocalCluster<Sum>,
     sums: Vec<Sum>,
@@ -125,7 +125,7 @@ struct Three {
     away: NodeId,
 }
 
-impl Three {
+impl ThreeNodes {
     async fn start(configure: impl FnMut(&mut NodeConfig)) -> Self {
         crate::harness::logs::capture();
         let directory = tempfile::tempdir().expect("there is room");
@@ -138,16 +138,16 @@ impl Three {
         Self { _directory: directory, cluster, sums, leader, away: away.expect("not zero") }
     }
 
-    fn sum_of(&self, id: NodeId) -> Sum {
+    fn machine_of(&self, id: NodeId) -> Sum {
         self.sums[id.get() as usize - 1].clone()
     }
 
-    async fn bring_back(&mut self) {
-        let restarted = self.cluster.restart(self.away, self.sum_of(self.away)).await;
+    async fn restart_follower(&mut self) {
+        let restarted = self.cluster.restart(self.away, self.machine_of(self.away)).await;
         restarted.expect("nothing is broken");
     }
 
-    fn copies(&self) -> usize {
+    fn copy_count(&self) -> usize {
         self.sums.iter().map(|sum| sum.files().copies).sum()
     }
 }
@@ -155,8 +155,8 @@ impl Three {
 /// The state is copied only for the node that was away. Nothing is written between the last snapshot
 /// without content and the copy, so both are of the same entry.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_state_on_disk_is_copied_only_for_another_node() {
-    let mut three = Three::start(config).await;
+async fn synced_state_is_copied_only_for_lagging_peer() {
+    let mut three = ThreeNodes::start(configure_snapshots).await;
     // A follower that lags at a snapshot would need a copy too.
     for _ in 0..50 {
         let applied = three.leader.propose(Bytes::from(vec![10; 10 << 10])).await.unwrap();
@@ -167,17 +167,17 @@ async fn a_state_on_disk_is_copied_only_for_another_node() {
     three.leader.snapshot(MINUTE).await.unwrap();
     let is_compacted = |status: &NodeStatus| status.raft.base.index > LogIndex(40);
     assert!(three.leader.watch_status().wait_for(is_compacted).await.is_ok());
-    assert_eq!(three.copies(), 0);
+    assert_eq!(three.copy_count(), 0);
 
     three.cluster.stop(three.away).await.unwrap();
     add_100(&three.leader).await;
     three.leader.snapshot(MINUTE).await.unwrap();
-    three.bring_back().await;
+    three.restart_follower().await;
     let node = three.cluster.node(three.away);
     let seen = node.query(Consistency::Linearizable, Sum::files).await.unwrap();
     assert_eq!((seen.sum, seen.restores, seen.copies), (600, 1, 0));
-    assert_eq!(three.copies(), 1);
-    let restored = three.sum_of(three.away);
+    assert_eq!(three.copy_count(), 1);
+    let restored = three.machine_of(three.away);
     assert_eq!(
         wait_for("the id", || restored.files().cluster),
         three.leader.status().cluster_id.unwrap()
@@ -188,37 +188,37 @@ async fn a_state_on_disk_is_copied_only_for_another_node() {
 /// The log grows by more than a snapshot allows while the node fetches the copy, and again. The copy must
 /// stay until it is fetched, with the log after it.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_gets_its_copy_while_others_write() {
+async fn peer_fetches_state_copy_during_writes() {
     let slow = |it: &mut NodeConfig| {
-        config(it);
+        configure_snapshots(it);
         it.snapshot_bytes_per_second_max = COPY_BYTES as u64;
     };
-    let mut three = Three::start(slow).await;
+    let mut three = ThreeNodes::start(slow).await;
     three.cluster.stop(three.away).await.unwrap();
     for _ in 0..3 {
         add_100(&three.leader).await;
     }
     three.leader.snapshot(MINUTE).await.unwrap();
-    three.bring_back().await;
+    three.restart_follower().await;
     let begin = Instant::now();
-    while three.sum_of(three.away).files().restores == 0 {
+    while three.machine_of(three.away).files().restores == 0 {
         assert!(begin.elapsed() < MINUTE, "{:?}", three.leader.status().raft);
         add_100(&three.leader).await;
     }
-    assert_eq!(three.copies(), 1);
+    assert_eq!(three.copy_count(), 1);
     three.cluster.shutdown().await.unwrap();
 }
 
 /// A copy that fails is tried again, later. Meanwhile the log is compacted as before.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_failed_copy_does_not_keep_the_log() {
-    let mut three = Three::start(config).await;
+async fn failed_state_copy_does_not_block_compaction() {
+    let mut three = ThreeNodes::start(configure_snapshots).await;
     three.cluster.stop(three.away).await.unwrap();
     add_100(&three.leader).await;
     three.leader.snapshot(MINUTE).await.unwrap();
-    let copied = three.sum_of(three.leader.status().raft.id);
+    let copied = three.machine_of(three.leader.status().raft.id);
     copied.files.lock().unwrap().failures = 1;
-    three.bring_back().await;
+    three.restart_follower().await;
     let begin = Instant::now();
     while copied.files().failures > 0 {
         assert!(begin.elapsed() < MINUTE);
@@ -237,11 +237,12 @@ async fn a_failed_copy_does_not_keep_the_log() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_does_not_start_without_the_files_of_its_state() {
+async fn start_without_state_files_is_refused() {
     let directory = tempfile::tempdir().unwrap();
     let sum = Sum::default();
     let machine = |_| sum.clone();
-    let mut cluster = LocalCluster::start_with(directory.path(), 1, machine, config).await.unwrap();
+    let mut cluster =
+        LocalCluster::start_with(directory.path(), 1, machine, configure_snapshots).await.unwrap();
     let n1 = NodeId::new(1).unwrap();
     add_100(&cluster.node(n1)).await;
     cluster.node(n1).snapshot(MINUTE).await.unwrap();
@@ -258,10 +259,10 @@ async fn a_node_does_not_start_without_the_files_of_its_state() {
 }
 
 /// A stopped only voter, whose log begins with a marker, and its files after the marker and at the end.
-fn stopped_alone() -> (Cluster, [Files; 2]) {
+fn stopped_sole_voter() -> (Cluster, [Files; 2]) {
     let cluster = Cluster::new(1);
     let sum = Sum::default();
-    let node = Running::start(cluster.configs[0].clone(), sum.clone()).expect("it starts");
+    let node = RunningNode::start(cluster.configs[0].clone(), sum.clone()).expect("it starts");
     cluster.block_on(add_100(&node.handle));
     cluster.block_on(node.handle.snapshot(MINUTE)).expect("there is room");
     let at_marker = sum.files();
@@ -280,7 +281,7 @@ impl From<Files> for Sum {
 
 #[test]
 fn rescue_with_state_on_disk_applies_each_command_once() {
-    let (cluster, files) = stopped_alone();
+    let (cluster, files) = stopped_sole_voter();
     let directory = || Inspector::open(&cluster.configs[0].data_dir).unwrap();
     for found in files {
         let backup = rescue_backup(directory(), Sum::from(found)).unwrap();
@@ -294,25 +295,25 @@ fn rescue_with_state_on_disk_applies_each_command_once() {
 }
 
 #[test]
-fn only_voter_with_state_ahead_of_damaged_log_goes_on_if_loss_is_accepted() {
-    let (mut cluster, [_, whole]) = stopped_alone();
-    let segment = crate::damage::segments(&cluster, 1).pop().unwrap();
+fn sole_voter_with_state_ahead_of_log_needs_accept_data_loss() {
+    let (mut cluster, [_, whole]) = stopped_sole_voter();
+    let segment = crate::damage::segment_paths(&cluster, 1).pop().unwrap();
     let segment = std::fs::OpenOptions::new().write(true).open(segment).unwrap();
     // After the marker, which is at a quarter of the commands.
     segment.write_all_at(&[0x55; 4], 250 << 10).unwrap();
     let sum = Sum::from(whole);
-    Running::start(cluster.configs[0].clone(), sum.clone()).map(drop).unwrap_err();
+    RunningNode::start(cluster.configs[0].clone(), sum.clone()).map(drop).unwrap_err();
 
     // A start without the files repairs the log, and gets no further.
     cluster.configs[0].accept_data_loss = true;
-    Running::start(cluster.configs[0].clone(), Sum::default()).map(drop).unwrap_err();
+    RunningNode::start(cluster.configs[0].clone(), Sum::default()).map(drop).unwrap_err();
     cluster.configs[0].accept_data_loss = false;
-    let error = Running::start(cluster.configs[0].clone(), sum.clone()).map(drop).unwrap_err();
+    let error = RunningNode::start(cluster.configs[0].clone(), sum.clone()).map(drop).unwrap_err();
     assert!(error.is_safety_refusal() && error.to_string().contains("ahead of the log"), "{error}");
 
     for (accepts, expected) in [(true, 500), (false, 600)] {
         cluster.configs[0].accept_data_loss = accepts;
-        let node = Running::start(cluster.configs[0].clone(), sum.clone()).unwrap();
+        let node = RunningNode::start(cluster.configs[0].clone(), sum.clone()).unwrap();
         cluster.block_on(add_100(&node.handle));
         assert_eq!((sum.files().sum, sum.files().copies), (expected, 0));
         cluster.block_on(node.handle.shutdown());
@@ -321,14 +322,14 @@ fn only_voter_with_state_ahead_of_damaged_log_goes_on_if_loss_is_accepted() {
 
 /// The intact part of the log says that the node is alone.
 #[test]
-fn first_node_of_grown_cluster_with_damaged_log_limps_even_if_loss_is_accepted() {
+fn grown_cluster_node_with_corrupt_log_stays_degraded() {
     let mut cluster = Cluster::new(2);
     let second = cluster.configs[1].id;
     let there = cluster.configs[0].peers.remove(&second).unwrap();
     cluster.configs[1].join = true;
     let sums = [Sum::default(), Sum::default()];
     let start = |cluster: &Cluster, n: usize| {
-        Running::start(cluster.configs[n].clone(), sums[n].clone()).unwrap()
+        RunningNode::start(cluster.configs[n].clone(), sums[n].clone()).unwrap()
     };
     let nodes = [start(&cluster, 0), start(&cluster, 1)];
     let first = &nodes[0].handle;
@@ -338,7 +339,7 @@ fn first_node_of_grown_cluster_with_damaged_log_limps_even_if_loss_is_accepted()
     cluster.block_on(add_100(first));
     nodes.iter().for_each(|node| cluster.block_on(node.handle.shutdown()));
     drop(nodes);
-    let segment = crate::damage::segments(&cluster, 1).pop().unwrap();
+    let segment = crate::damage::segment_paths(&cluster, 1).pop().unwrap();
     let segment = std::fs::OpenOptions::new().write(true).open(segment).unwrap();
     segment.write_all_at(&[0x55; 8 << 10], 32 << 10).unwrap();
     cluster.configs[0].accept_data_loss = true;
@@ -349,9 +350,10 @@ fn first_node_of_grown_cluster_with_damaged_log_limps_even_if_loss_is_accepted()
 }
 
 /// Starts a node with each of these files, adds 100, and stops them when all have the sum and an id.
-fn run_with(cluster: &Cluster, files: &[Files]) -> Vec<Files> {
+fn run_with_files(cluster: &Cluster, files: &[Files]) -> Vec<Files> {
     let sums: Vec<Sum> = files.iter().copied().map(Sum::from).collect();
-    let start = |(config, sum): (&NodeConfig, &Sum)| Running::start(config.clone(), sum.clone());
+    let start =
+        |(config, sum): (&NodeConfig, &Sum)| RunningNode::start(config.clone(), sum.clone());
     let nodes: Result<Vec<_>, _> = cluster.configs.iter().zip(&sums).map(start).collect();
     let nodes = nodes.expect("they start");
     cluster.block_on(add_100(&nodes[0].handle));
@@ -369,9 +371,10 @@ fn start_with_files_of_another_cluster_is_refused() {
     for size in [1, 3] {
         let [ours, theirs] = [(); 2].map(|()| Cluster::new(size));
         let empty = vec![Files::default(); size];
-        let (mut own, foreign) = (run_with(&ours, &empty), run_with(&theirs, &empty)[0]);
+        let (mut own, foreign) =
+            (run_with_files(&ours, &empty), run_with_files(&theirs, &empty)[0]);
         let sum = Sum::from(foreign);
-        let error = Running::start(ours.configs[0].clone(), sum.clone()).map(drop).unwrap_err();
+        let error = RunningNode::start(ours.configs[0].clone(), sum.clone()).map(drop).unwrap_err();
         assert!(
             error.is_safety_refusal() && error.to_string().contains("another cluster"),
             "{error}"
@@ -387,21 +390,22 @@ fn start_with_files_of_another_cluster_is_refused() {
         let id = own[0].cluster;
         own.rotate_left(1);
         own[size - 1].cluster = None;
-        for files in run_with(&ours, &own) {
+        for files in run_with_files(&ours, &own) {
             assert_eq!((files.sum, files.cluster), (200, id));
         }
     }
 }
 
 #[test]
-fn node_that_has_lost_the_id_from_its_log_stops_at_files_of_another_cluster() {
+fn foreign_state_files_stop_node_after_log_repair() {
     let cluster = Cluster::new(3);
-    let mut files = run_with(&cluster, &[Files::default(); 3]);
+    let mut files = run_with_files(&cluster, &[Files::default(); 3]);
     files[0].cluster = DirectoryId::new(7);
-    crate::damage::damage(crate::damage::segments(&cluster, 1).last().unwrap());
+    crate::damage::corrupt_segment(crate::damage::segment_paths(&cluster, 1).last().unwrap());
     let sums: Vec<Sum> = files.into_iter().map(Sum::from).collect();
-    let start = |(config, sum): (&NodeConfig, &Sum)| Running::start(config.clone(), sum.clone());
+    let start =
+        |(config, sum): (&NodeConfig, &Sum)| RunningNode::start(config.clone(), sum.clone());
     let nodes: Vec<_> = cluster.configs.iter().zip(&sums).map(|it| start(it).unwrap()).collect();
-    let end = cluster.block_on(nodes[0].life_end());
+    let end = cluster.block_on(nodes[0].wait_for_exit());
     assert!(format!("{end:?}").contains("another cluster"), "{end:?}");
 }

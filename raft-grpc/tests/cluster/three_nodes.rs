@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use crate::harness::{Cluster, PATIENCE, number_command, wait_for};
+use crate::harness::{Cluster, TEST_TIMEOUT, number_command, wait_for};
 use bytes::Bytes;
 use raft_grpc::{Consistency, LogIndex, NotApplied, ReadError};
 
 #[test]
-fn three_nodes_replicate_whoever_is_asked() {
+fn proposal_at_any_node_is_replicated() {
     let cluster = Cluster::started(3);
     let mut sum = 0;
     for addend in 1..=30 {
@@ -19,7 +19,7 @@ fn three_nodes_replicate_whoever_is_asked() {
 }
 
 #[test]
-fn many_clients_at_once_are_all_counted_once() {
+fn concurrent_proposals_are_applied_exactly_once() {
     let cluster = Cluster::started(3);
     let clients = (0..48).map(|client| {
         let handle = cluster.handle(1 + client % 3);
@@ -40,12 +40,12 @@ fn many_clients_at_once_are_all_counted_once() {
 }
 
 #[test]
-fn the_others_go_on_without_the_leader_and_it_comes_back() {
+fn cluster_survives_leader_crash_and_old_leader_rejoins() {
     let mut cluster = Cluster::started(3);
     let first = cluster.leader();
     assert_eq!(cluster.propose(first, 1), Ok(1));
     cluster.kill(first);
-    let follower = cluster.running()[0];
+    let follower = cluster.running_nodes()[0];
     // No request is in flight, so even the first proposal succeeds: it waits for the election.
     assert_eq!(cluster.propose(follower, 2), Ok(3));
     cluster.start(first);
@@ -54,7 +54,7 @@ fn the_others_go_on_without_the_leader_and_it_comes_back() {
 }
 
 #[test]
-fn a_cluster_that_stopped_altogether_recovers_from_its_logs() {
+fn cluster_recovers_from_logs_after_all_nodes_crash() {
     let mut cluster = Cluster::started(3);
     for addend in 1..=20 {
         cluster.propose(cluster.leader(), addend).expect("nothing is broken");
@@ -70,7 +70,7 @@ fn a_cluster_that_stopped_altogether_recovers_from_its_logs() {
 }
 
 #[test]
-fn a_linearizable_read_anywhere_sees_the_last_acknowledged_write() {
+fn linearizable_read_on_any_node_sees_acknowledged_write() {
     let cluster = Cluster::started(3);
     let (leader, follower) = (cluster.leader(), cluster.follower());
     for round in 1..=100 {
@@ -86,7 +86,7 @@ fn a_linearizable_read_anywhere_sees_the_last_acknowledged_write() {
 }
 
 #[test]
-fn many_reads_share_their_rounds() {
+fn thousands_of_concurrent_linearizable_reads_succeed() {
     let cluster = Cluster::started(3);
     cluster.propose(1, 5).expect("nothing is broken");
     cluster.block_on(async {
@@ -103,7 +103,7 @@ fn many_reads_share_their_rounds() {
 }
 
 #[test]
-fn a_read_at_an_index_waits_for_it() {
+fn read_at_least_waits_for_index() {
     let cluster = Cluster::started(3);
     let leader = cluster.handle(cluster.leader());
     let follower = cluster.handle(cluster.follower());
@@ -122,7 +122,7 @@ fn a_read_at_an_index_waits_for_it() {
 }
 
 #[test]
-fn what_is_too_large_is_refused_at_the_door_and_what_is_just_not_travels() {
+fn command_size_limit_is_exact_on_follower() {
     let cluster = Cluster::started(3);
     let follower = cluster.handle(cluster.follower());
     cluster.block_on(async {
@@ -146,7 +146,7 @@ fn what_is_too_large_is_refused_at_the_door_and_what_is_just_not_travels() {
 
 /// The lock of the system keeps new readers behind a waiting writer; the simulated one does not.
 #[test]
-fn read_behind_a_waiting_batch_keeps_its_timeout() {
+fn read_behind_blocked_apply_times_out() {
     let cluster = Cluster::started(1);
     assert_eq!(cluster.propose(1, 1), Ok(1));
     let handle = cluster.handle(1);
@@ -158,13 +158,13 @@ fn read_behind_a_waiting_batch_keeps_its_timeout() {
     let all = [Consistency::Stale, Consistency::AtLeast(LogIndex(1)), Consistency::Linearizable];
     assert_eq!(all.map(|how| read(how, soon)), [Err(ReadError::Timeout); 3]);
     drop(blocks_apply);
-    assert_eq!(all.map(|how| read(how, PATIENCE)), [Ok(()); 3]);
+    assert_eq!(all.map(|how| read(how, TEST_TIMEOUT)), [Ok(()); 3]);
 }
 
 /// A program uses a follower from a short-lived runtime, such as that of a thread or a command-line
 /// tool.
 #[test]
-fn a_follower_goes_on_forwarding_when_the_first_caller_is_gone() {
+fn forwarding_outlives_runtime_of_first_caller() {
     let cluster = Cluster::started(3);
     let handle = cluster.handle(cluster.follower());
     for _ in 0..3 {

@@ -31,7 +31,7 @@ impl Authority {
     }
 
     /// An authority with a certificate of this one, valid in this range of seconds from now.
-    pub fn delegate(&self, name: &str, valid: Range<i64>) -> Self {
+    pub fn intermediate(&self, name: &str, valid: Range<i64>) -> Self {
         let mut params = CertificateParams::default();
         params.distinguished_name.push(DnType::CommonName, name);
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);

@@ -71,7 +71,7 @@ pub(crate) fn number_command(number: u64) -> Bytes {
     Bytes::copy_from_slice(&number.to_be_bytes())
 }
 
-pub(crate) fn number_in(response: &Bytes) -> u64 {
+pub(crate) fn decode_number(response: &Bytes) -> u64 {
     u64::from_be_bytes(response[..].try_into().expect("the counter answers with a number"))
 }
 

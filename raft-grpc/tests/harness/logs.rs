@@ -20,11 +20,11 @@ impl io::Write for Capture {
 
 /// Captures all lines of level `info` and above; if `RUST_LOG` is set they go to stderr instead.
 pub fn capture() {
-    capture_what("info");
+    capture_with_filter("info");
 }
 
 /// [`capture`] with another filter. It has an effect only if it is called first.
-pub fn capture_what(filter: &str) {
+pub fn capture_with_filter(filter: &str) {
     static ONCE: Once = Once::new();
     ONCE.call_once(|| {
         let lines = tracing_subscriber::fmt().with_ansi(false);
@@ -38,7 +38,7 @@ pub fn capture_what(filter: &str) {
 }
 
 /// The number of lines that contain all of these parts.
-pub fn lines_with(parts: &[&str]) -> usize {
+pub fn count_lines_with(parts: &[&str]) -> usize {
     let lines = LINES.lock().unwrap_or_else(PoisonError::into_inner);
     let lines = String::from_utf8_lossy(&lines);
     lines.lines().filter(|line| parts.iter().all(|part| line.contains(part))).count()

@@ -20,14 +20,14 @@ use tempfile::TempDir;
 use tokio::runtime::Runtime;
 use tokio::sync::watch;
 
-pub(crate) use counter::{Counter, id, number_command, number_in};
+pub(crate) use counter::{Counter, decode_number, id, number_command};
 
 /// The time limit for anything in a test.
-pub const PATIENCE: Duration = Duration::from_secs(60);
+pub const TEST_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// An address that no other program uses: on Linux the whole of 127/8 is this machine. On other
 /// systems all nodes share one address, and another program may take the port.
-pub fn address() -> SocketAddr {
+pub fn free_address() -> SocketAddr {
     static COUNT: AtomicU32 = AtomicU32::new(0);
     let ip = if cfg!(target_os = "linux") {
         let number = std::process::id().wrapping_mul(251) + COUNT.fetch_add(1, Ordering::Relaxed);
@@ -41,13 +41,13 @@ pub fn address() -> SocketAddr {
 }
 
 /// A running node.
-pub struct Running<S: StateMachine> {
+pub struct RunningNode<S: StateMachine> {
     runtime: Option<Runtime>,
     pub handle: RaftHandle<S>,
     life: watch::Receiver<Option<Arc<Result<(), Fatal>>>>,
 }
 
-impl<S: StateMachine> Running<S> {
+impl<S: StateMachine> RunningNode<S> {
     pub fn start(config: NodeConfig, machine: S) -> Result<Self, StartError> {
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(2)
@@ -63,7 +63,7 @@ impl<S: StateMachine> Running<S> {
     }
 
     /// Waits until the node has ended, and returns the result.
-    pub async fn life_end(&self) -> Arc<Result<(), Fatal>> {
+    pub async fn wait_for_exit(&self) -> Arc<Result<(), Fatal>> {
         let mut life = self.life.clone();
         let ended = life.wait_for(Option::is_some).await.expect("the runtime lives");
         ended.clone().expect("it was waited for")
@@ -76,12 +76,12 @@ impl<S: StateMachine> Running<S> {
 
     fn stop_runtime(&mut self) {
         if let Some(runtime) = self.runtime.take() {
-            runtime.shutdown_timeout(PATIENCE);
+            runtime.shutdown_timeout(TEST_TIMEOUT);
         }
     }
 }
 
-impl<S: StateMachine> Drop for Running<S> {
+impl<S: StateMachine> Drop for RunningNode<S> {
     fn drop(&mut self) {
         self.stop_runtime();
     }
@@ -91,7 +91,7 @@ impl<S: StateMachine> Drop for Running<S> {
 pub struct Cluster {
     pub dir: TempDir,
     pub configs: Vec<NodeConfig>,
-    nodes: Vec<Option<Running<Counter>>>,
+    nodes: Vec<Option<RunningNode<Counter>>>,
     runtime: Runtime,
 }
 
@@ -100,7 +100,7 @@ impl Cluster {
     pub fn new(size: usize) -> Self {
         logs::capture();
         let dir = tempfile::tempdir().expect("a directory");
-        let addresses: Vec<SocketAddr> = (0..size).map(|_| address()).collect();
+        let addresses: Vec<SocketAddr> = (0..size).map(|_| free_address()).collect();
         let peers: BTreeMap<NodeId, String> = (1..)
             .zip(&addresses)
             .map(|(number, address)| (id(number), address.to_string()))
@@ -111,7 +111,7 @@ impl Cluster {
             // Each node fills its first segments with zeros, which takes longer than most tests.
             config.segment_bytes = 2 << 20;
             // Some requests wait for the founders' patience or a keepalive, most of the default.
-            config.request_timeout = PATIENCE / 2;
+            config.request_timeout = TEST_TIMEOUT / 2;
             config
         });
         let configs = configs.collect();
@@ -140,7 +140,7 @@ impl Cluster {
 
     pub fn start(&mut self, number: usize) {
         let config = self.configs[number - 1].clone();
-        let node = Running::start(config, Counter::default()).expect("the node starts");
+        let node = RunningNode::start(config, Counter::default()).expect("the node starts");
         self.nodes[number - 1] = Some(node);
     }
 
@@ -148,7 +148,7 @@ impl Cluster {
         self.take(number).kill();
     }
 
-    pub fn take(&mut self, number: usize) -> Running<Counter> {
+    pub fn take(&mut self, number: usize) -> RunningNode<Counter> {
         self.nodes[number - 1].take().expect("it runs")
     }
 
@@ -157,7 +157,7 @@ impl Cluster {
     }
 
     /// The numbers of the running nodes.
-    pub fn running(&self) -> Vec<usize> {
+    pub fn running_nodes(&self) -> Vec<usize> {
         let numbers = 1..=self.nodes.len();
         numbers.filter(|&number| self.nodes[number - 1].is_some()).collect()
     }
@@ -165,7 +165,7 @@ impl Cluster {
     /// Runs a future on a runtime that belongs to no node, with a timeout.
     pub fn block_on<T>(&self, future: impl Future<Output = T>) -> T {
         self.runtime.block_on(async {
-            let within = tokio::time::timeout(PATIENCE, future).await;
+            let within = tokio::time::timeout(TEST_TIMEOUT, future).await;
             within.expect("it ends in time")
         })
     }
@@ -173,14 +173,14 @@ impl Cluster {
     pub fn propose(&self, number: usize, addend: u64) -> Result<u64, ProposeError> {
         let handle = self.handle(number);
         let applied = self.block_on(handle.propose(number_command(addend)))?;
-        Ok(number_in(&applied.response))
+        Ok(decode_number(&applied.response))
     }
 
     /// Waits until all running members agree on a leader, and returns it.
     pub fn leader(&self) -> usize {
         wait_for("a leader that all agree on", || {
             let statuses =
-                self.running().into_iter().map(|number| self.handle(number).status().raft);
+                self.running_nodes().into_iter().map(|number| self.handle(number).status().raft);
             let statuses: Vec<_> = statuses.collect();
             let leader = statuses.iter().find(|status| status.role == RoleKind::Leader)?;
             let members = statuses.iter().filter(|it| leader.membership.contains(it.id));
@@ -194,7 +194,7 @@ impl Cluster {
 
     /// Waits until the log of every running node has the cluster's id and the directories of these
     /// nodes, a moment after the first election. Before that, nodes cannot tell it from another one of the same name.
-    pub fn until_named(&self) {
+    pub fn wait_for_cluster_id(&self) {
         let is_named = |number| {
             let status = self.handle(number).status().raft;
             let lacks = |&number: &usize| {
@@ -202,23 +202,25 @@ impl Cluster {
                     && status.membership.directory(id(number)).is_none()
             };
             status.membership.cluster().is_some()
-                && !self.running().iter().any(lacks)
+                && !self.running_nodes().iter().any(lacks)
                 && status.commit.min(status.durable) >= status.membership_index
         };
-        wait_for("the cluster's id", || self.running().into_iter().all(is_named).then_some(()));
+        wait_for("the cluster's id", || {
+            self.running_nodes().into_iter().all(is_named).then_some(())
+        });
     }
 
     /// A running node that does not lead.
     pub fn follower(&self) -> usize {
         let leader = self.leader();
-        let mut followers = self.running().into_iter().filter(|&number| number != leader);
+        let mut followers = self.running_nodes().into_iter().filter(|&number| number != leader);
         followers.next().expect("more than one runs")
     }
 
     /// Waits until all running nodes have the same state, and returns its sum and its number of
     /// commands.
     pub fn agreed_state(&self) -> (u64, u64) {
-        let running = self.running();
+        let running = self.running_nodes();
         let leader = self.handle(self.leader());
         let index = self.block_on(async {
             let read = leader.read(Consistency::Linearizable).await;
@@ -246,7 +248,7 @@ pub fn wait_for<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
         if let Some(found) = look() {
             return found;
         }
-        assert!(start.elapsed() < PATIENCE, "waited too long for {what}");
+        assert!(start.elapsed() < TEST_TIMEOUT, "waited too long for {what}");
         std::thread::sleep(Duration::from_millis(5));
     }
 }

@@ -2,5 +2,5 @@
 
 #[path = "../harness/mod.rs"]
 mod harness;
-mod strangers;
+mod non_members;
 mod tls;

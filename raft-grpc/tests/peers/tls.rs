@@ -8,24 +8,24 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use crate::harness::certificates::{Authority, DAY, VALID};
-use crate::harness::logs::lines_with;
-use crate::harness::{Cluster, Counter, Running, id, number_command, wait_for};
+use crate::harness::logs::count_lines_with;
+use crate::harness::{Cluster, Counter, RunningNode, id, number_command, wait_for};
 use raft_grpc::{PeerSecurity, StartError, TlsFiles};
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, ServerName};
 
 /// Creates nodes of the cluster `test` with certificates of `authority`, without starting them.
-fn cluster(size: usize, authority: &Authority) -> Cluster {
+fn tls_cluster(size: usize, authority: &Authority) -> Cluster {
     let mut cluster = Cluster::new(size);
     for number in 1..=size {
         let name = format!("n{number}.test.raft.internal");
-        certify(&mut cluster, number, authority, &name, VALID);
+        issue_certificate(&mut cluster, number, authority, &name, VALID);
     }
     cluster
 }
 
 /// Writes a certificate for a node, and sets it in the configuration.
-fn certify(
+fn issue_certificate(
     cluster: &mut Cluster,
     number: usize,
     authority: &Authority,
@@ -37,15 +37,15 @@ fn certify(
     cluster.configs[number - 1].security = PeerSecurity::Tls(TlsFiles { ca, certificate, key });
 }
 
-fn files(cluster: &Cluster, number: usize) -> TlsFiles {
+fn tls_files(cluster: &Cluster, number: usize) -> TlsFiles {
     match &cluster.configs[number - 1].security {
         PeerSecurity::Tls(files) => files.clone(),
         other => panic!("it has {other:?}"),
     }
 }
 
-fn started(size: usize, authority: &Authority) -> Cluster {
-    let mut cluster = cluster(size, authority);
+fn start_tls_cluster(size: usize, authority: &Authority) -> Cluster {
+    let mut cluster = tls_cluster(size, authority);
     for number in 1..=size {
         cluster.start(number);
     }
@@ -60,12 +60,12 @@ fn wait_for_links(cluster: &Cluster, number: usize) {
 }
 
 fn wait_for_line(parts: &[&str]) {
-    wait_for(&format!("{parts:?} in the log"), || (lines_with(parts) > 0).then_some(()));
+    wait_for(&format!("{parts:?} in the log"), || (count_lines_with(parts) > 0).then_some(()));
 }
 
 #[test]
 fn nodes_with_certificates_elect_and_commit() {
-    let cluster = started(3, &Authority::new("ours"));
+    let cluster = start_tls_cluster(3, &Authority::new("ours"));
     let leader = cluster.leader();
     for number in 1..=3 {
         wait_for_links(&cluster, number);
@@ -77,11 +77,11 @@ fn nodes_with_certificates_elect_and_commit() {
 }
 
 #[test]
-fn a_node_does_not_start_with_the_certificate_of_another() {
+fn start_with_certificate_of_another_node_fails() {
     let authority = Authority::new("ours");
-    let mut cluster = cluster(2, &authority);
+    let mut cluster = tls_cluster(2, &authority);
     cluster.configs[0].security = cluster.configs[1].security.clone();
-    let started = Running::start(cluster.configs[0].clone(), Counter::default());
+    let started = RunningNode::start(cluster.configs[0].clone(), Counter::default());
     let Err(StartError::Tls(error)) = started else { panic!("it started") };
     let words = error.to_string();
     assert!(words.contains("n1.test.raft.internal") && words.contains("n2-tls.pem"), "{words}");
@@ -89,12 +89,12 @@ fn a_node_does_not_start_with_the_certificate_of_another() {
 }
 
 #[test]
-fn a_node_with_a_certificate_of_another_authority_is_refused_and_not_believed() {
+fn certificate_of_untrusted_ca_is_refused_in_both_directions() {
     let (ours, theirs) = (Authority::new("ours"), Authority::new("theirs"));
-    let mut cluster = cluster(3, &ours);
+    let mut cluster = tls_cluster(3, &ours);
     // Node 2 accepts its own certificate, and those of the others.
-    certify(&mut cluster, 2, &theirs, "n2.test.raft.internal", VALID);
-    std::fs::write(files(&cluster, 2).ca, ours.pem() + &theirs.pem()).expect("a file");
+    issue_certificate(&mut cluster, 2, &theirs, "n2.test.raft.internal", VALID);
+    std::fs::write(tls_files(&cluster, 2).ca, ours.pem() + &theirs.pem()).expect("a file");
     for number in 1..=3 {
         cluster.start(number);
     }
@@ -107,8 +107,8 @@ fn a_node_with_a_certificate_of_another_authority_is_refused_and_not_believed() 
 }
 
 #[test]
-fn who_calls_a_node_and_finds_another_one_goes_away() {
-    let mut cluster = cluster(3, &Authority::new("ours"));
+fn dialer_rejects_certificate_of_another_node() {
+    let mut cluster = tls_cluster(3, &Authority::new("ours"));
     // Node 1 expects node 2 at the address of node 3.
     let three = cluster.configs[2].listen.to_string();
     cluster.configs[0].peers.insert(id(2), three.clone());
@@ -120,10 +120,10 @@ fn who_calls_a_node_and_finds_another_one_goes_away() {
 }
 
 #[test]
-fn a_node_of_another_cluster_is_refused_although_the_authority_is_the_same() {
+fn certificate_of_another_cluster_with_same_ca_is_refused() {
     let ours = Authority::new("ours");
-    let mut cluster = cluster(3, &ours);
-    certify(&mut cluster, 2, &ours, "n2.another.raft.internal", VALID);
+    let mut cluster = tls_cluster(3, &ours);
+    issue_certificate(&mut cluster, 2, &ours, "n2.another.raft.internal", VALID);
     cluster.configs[1].cluster = "another".into();
     for number in 1..=3 {
         cluster.start(number);
@@ -136,11 +136,11 @@ fn a_node_of_another_cluster_is_refused_although_the_authority_is_the_same() {
 }
 
 #[test]
-fn an_expired_certificate_is_refused_until_it_is_replaced() {
+fn expired_certificate_is_refused_until_replaced() {
     let authority = Authority::new("ours");
-    let mut cluster = cluster(3, &authority);
+    let mut cluster = tls_cluster(3, &authority);
     let name = "n2.test.raft.internal";
-    certify(&mut cluster, 2, &authority, name, -30 * DAY..-2 * DAY);
+    issue_certificate(&mut cluster, 2, &authority, name, -30 * DAY..-2 * DAY);
     for number in 1..=3 {
         cluster.start(number);
     }
@@ -150,16 +150,16 @@ fn an_expired_certificate_is_refused_until_it_is_replaced() {
     cluster.propose(1, 1).expect("the others are a majority");
     assert!(cluster.handle(2).status().peers.iter().all(|link| !link.connected));
     // The new certificate needs no restart.
-    certify(&mut cluster, 2, &authority, name, -9 * DAY..2 * DAY);
+    issue_certificate(&mut cluster, 2, &authority, name, -9 * DAY..2 * DAY);
     wait_for_links(&cluster, 2);
     assert_eq!(cluster.propose(2, 1), Ok(2));
     wait_for_line(&["WARN", "node=n2", "expires in"]);
 }
 
 #[test]
-fn certificates_and_their_authority_change_while_the_cluster_writes() {
+fn certificate_and_ca_rotation_interrupts_no_writes() {
     let (old, new) = (Authority::new("old"), Authority::new("new"));
-    let mut cluster = started(3, &old);
+    let mut cluster = start_tls_cluster(3, &old);
     cluster.leader();
     let stop = Arc::new(AtomicBool::new(false));
     let (handle, stopped) = (cluster.handle(1), Arc::clone(&stop));
@@ -176,18 +176,24 @@ fn certificates_and_their_authority_change_while_the_cluster_writes() {
     });
     // Other tests in this process write into the same log.
     let dir = cluster.dir.path().display().to_string();
-    let changes = || lines_with(&["the certificates have changed: new connections", &dir]);
+    let changes = || count_lines_with(&["the certificates have changed: new connections", &dir]);
     let all_changed = |before: usize| {
         wait_for("the change", || (changes() >= before + 3).then_some(()));
     };
     let before = changes();
     for number in 1..=3 {
-        std::fs::write(files(&cluster, number).ca, old.pem() + &new.pem()).expect("a file");
+        std::fs::write(tls_files(&cluster, number).ca, old.pem() + &new.pem()).expect("a file");
     }
     all_changed(before);
     let before = changes();
     for number in 1..=3 {
-        certify(&mut cluster, number, &new, &format!("n{number}.test.raft.internal"), VALID);
+        issue_certificate(
+            &mut cluster,
+            number,
+            &new,
+            &format!("n{number}.test.raft.internal"),
+            VALID,
+        );
     }
     all_changed(before);
     stop.store(true, Ordering::Relaxed);
@@ -199,7 +205,7 @@ fn certificates_and_their_authority_change_while_the_cluster_writes() {
     wait_for_links(&cluster, 3);
     assert_eq!(cluster.propose(3, 1), Ok(written + 1));
     // Unusable files change nothing.
-    let certificate = files(&cluster, 1).certificate;
+    let certificate = tls_files(&cluster, 1).certificate;
     std::fs::write(&certificate, "nonsense").expect("a file");
     let file = certificate.display().to_string();
     wait_for_line(&["ERROR", "node=n1", "cannot be used", &file, "goes on with the old"]);
@@ -210,8 +216,8 @@ fn certificates_and_their_authority_change_while_the_cluster_writes() {
 }
 
 #[test]
-fn a_node_without_tls_among_nodes_with_tls_is_told_so_and_the_other_way_round() {
-    let mut cluster = cluster(3, &Authority::new("ours"));
+fn tls_and_plaintext_mismatch_is_logged_on_both_sides() {
+    let mut cluster = tls_cluster(3, &Authority::new("ours"));
     cluster.configs[1].security = PeerSecurity::PlaintextOnLoopback;
     for number in 1..=3 {
         cluster.start(number);
@@ -228,9 +234,9 @@ fn a_node_without_tls_among_nodes_with_tls_is_told_so_and_the_other_way_round() 
 }
 
 /// Sends bytes and reads until the other side closes the connection; fails if it does not.
-fn closed_after(address: SocketAddr, bytes: &[u8]) -> std::io::Result<()> {
+fn send_until_closed(address: SocketAddr, bytes: &[u8]) -> std::io::Result<()> {
     let mut connection = TcpStream::connect(address)?;
-    connection.set_read_timeout(Some(crate::harness::PATIENCE))?;
+    connection.set_read_timeout(Some(crate::harness::TEST_TIMEOUT))?;
     // The other side may close or reset the connection before everything is written.
     let _ = connection.write_all(bytes);
     match connection.read_to_end(&mut Vec::new()) {
@@ -240,8 +246,8 @@ fn closed_after(address: SocketAddr, bytes: &[u8]) -> std::io::Result<()> {
 }
 
 #[test]
-fn garbage_on_the_port_is_refused() {
-    let cluster = started(3, &Authority::new("ours"));
+fn non_tls_bytes_are_refused() {
+    let cluster = start_tls_cluster(3, &Authority::new("ours"));
     cluster.propose(1, 1).expect("nothing is broken");
     let address = cluster.configs[0].listen;
     let tls = |length: u16| [&[0x16, 3, 1][..], &length.to_be_bytes(), &[1; 20000]].concat();
@@ -254,14 +260,18 @@ fn garbage_on_the_port_is_refused() {
         tls(16384),
         tls(u16::MAX),
     ] {
-        closed_after(address, &garbage).expect("it is closed");
+        send_until_closed(address, &garbage).expect("it is closed");
     }
     wait_for_line(&["refused a connection", "it does not speak TLS"]);
     cluster.propose(1, 1).expect("the cluster goes on");
 }
 
 /// Connects as a client that trusts this authority, but has no certificate of its own.
-fn anonymous(authority: &Authority, name: &str, address: SocketAddr) -> std::io::Result<Vec<u8>> {
+fn connect_without_certificate(
+    authority: &Authority,
+    name: &str,
+    address: SocketAddr,
+) -> std::io::Result<Vec<u8>> {
     let mut roots = rustls::RootCertStore::empty();
     let certificate = CertificateDer::from_pem_slice(authority.pem().as_bytes());
     roots.add(certificate.expect("a certificate")).expect("an authority");
@@ -274,7 +284,7 @@ fn anonymous(authority: &Authority, name: &str, address: SocketAddr) -> std::io:
     let server = ServerName::try_from(name.to_owned()).expect("a name");
     let client = rustls::ClientConnection::new(Arc::new(config), server).expect("a client");
     let connection = TcpStream::connect(address)?;
-    connection.set_read_timeout(Some(crate::harness::PATIENCE))?;
+    connection.set_read_timeout(Some(crate::harness::TEST_TIMEOUT))?;
     let mut stream = rustls::StreamOwned::new(client, connection);
     stream.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n")?;
     let mut answer = Vec::new();
@@ -283,19 +293,20 @@ fn anonymous(authority: &Authority, name: &str, address: SocketAddr) -> std::io:
 }
 
 #[test]
-fn a_client_without_a_certificate_is_refused() {
+fn client_without_certificate_is_refused() {
     let authority = Authority::new("ours");
-    let cluster = started(1, &authority);
+    let cluster = start_tls_cluster(1, &authority);
     let address = cluster.configs[0].listen;
-    let refused = anonymous(&authority, "n1.test.raft.internal", address).expect_err("refused");
+    let refused = connect_without_certificate(&authority, "n1.test.raft.internal", address)
+        .expect_err("refused");
     assert!(refused.to_string().contains("CertificateRequired"), "{refused}");
     wait_for_line(&["refused a connection", "peer sent no certificates"]);
     cluster.propose(1, 1).expect("the cluster goes on");
 }
 
 #[test]
-fn connections_that_say_nothing_are_few_and_do_not_stay() {
-    let cluster = started(3, &Authority::new("ours"));
+fn silent_tls_handshakes_are_limited_and_time_out() {
+    let cluster = start_tls_cluster(3, &Authority::new("ours"));
     cluster.propose(1, 1).expect("nothing is broken");
     for number in 1..=3 {
         wait_for_links(&cluster, number);
@@ -305,7 +316,7 @@ fn connections_that_say_nothing_are_few_and_do_not_stay() {
     wait_for_line(&["refused a connection", "128 TLS handshakes are under way"]);
     cluster.propose(1, 1).expect("the cluster goes on");
     for mut connection in silent {
-        connection.set_read_timeout(Some(crate::harness::PATIENCE)).expect("a timeout");
+        connection.set_read_timeout(Some(crate::harness::TEST_TIMEOUT)).expect("a timeout");
         let read = connection.read_to_end(&mut Vec::new());
         assert!(!read.is_err_and(|error| error.kind() == std::io::ErrorKind::WouldBlock));
     }
@@ -313,19 +324,19 @@ fn connections_that_say_nothing_are_few_and_do_not_stay() {
 }
 
 #[test]
-fn a_key_that_everyone_can_read_is_worth_a_line() {
+fn world_readable_private_key_logs_warning() {
     use std::os::unix::fs::PermissionsExt as _;
-    let mut cluster = cluster(1, &Authority::new("ours"));
-    let key: PathBuf = files(&cluster, 1).key;
+    let mut cluster = tls_cluster(1, &Authority::new("ours"));
+    let key: PathBuf = tls_files(&cluster, 1).key;
     let chmod = |mode| std::fs::set_permissions(&key, std::fs::Permissions::from_mode(mode));
     chmod(0o604).expect("it is ours");
     cluster.start(1);
     let file = key.display().to_string();
     wait_for_line(&["WARN", "every user", &file]);
     cluster.kill(1);
-    let lines = lines_with(&["every user", &file]);
+    let lines = count_lines_with(&["every user", &file]);
     chmod(0o600).expect("it is ours");
     cluster.start(1);
     cluster.propose(1, 1).expect("it runs");
-    assert_eq!(lines_with(&["every user", &file]), lines);
+    assert_eq!(count_lines_with(&["every user", &file]), lines);
 }

@@ -10,13 +10,13 @@ use raft_core::{
 };
 
 use super::Checker;
-use crate::member::{Member, living_disk_of};
+use crate::member::{Member, live_member_disk};
 use crate::spec::{Cause, STEPS_BETWEEN_AUDITS, is_quorum};
 use crate::storage::Storage;
 use crate::storage::durable::Durable;
 
 /// The state of a node after its last step in this life.
-pub(super) struct Seen {
+pub(super) struct ObservedState {
     role: RoleKind,
     term: Term,
     voted_for: Option<NodeId>,
@@ -44,9 +44,9 @@ pub(super) struct Seen {
     pub(super) open: BTreeSet<LogPosition>,
 }
 
-impl Seen {
+impl ObservedState {
     /// The state of a starting node. Its first step fills in the rest.
-    pub(super) fn starting(status: &Status) -> Self {
+    pub(super) fn at_boot(status: &Status) -> Self {
         Self {
             role: status.role,
             term: status.term,
@@ -70,26 +70,30 @@ impl Seen {
 
     /// Whether the fate of a proposal at these indexes may be unknown on this node: a snapshot has
     /// them, or the node is no member any more.
-    pub(super) fn hides(&self, id: NodeId, indexes: RangeInclusive<LogIndex>) -> bool {
+    pub(super) fn may_have_unknown_outcome(
+        &self,
+        id: NodeId,
+        indexes: RangeInclusive<LogIndex>,
+    ) -> bool {
         let has_left = self.membership_index <= self.commit && !self.membership.contains(id);
         has_left
             || self.hidden.iter().any(|(from, to)| from <= indexes.end() && indexes.start() <= to)
     }
 }
 
-fn slot(index: LogIndex) -> usize {
+fn to_usize(index: LogIndex) -> usize {
     usize::try_from(index.0).expect("a small log")
 }
 
 /// Whether the disk holds this entry, or may have lost it.
-fn has_or_had(disk: &Durable, position: LogPosition) -> bool {
+fn holds_or_lost(disk: &Durable, position: LogPosition) -> bool {
     let lost = disk.lost >= position && disk.lost.index >= position.index;
     disk.holds(position) || lost
 }
 
 /// The position at `index` of a whole log; index 0 has the position `0@0`.
-fn position(log: &[LogPosition], index: LogIndex) -> Option<LogPosition> {
-    let Some(place) = slot(index).checked_sub(1) else { return Some(LogPosition::ZERO) };
+fn position_at(log: &[LogPosition], index: LogIndex) -> Option<LogPosition> {
+    let Some(place) = to_usize(index).checked_sub(1) else { return Some(LogPosition::ZERO) };
     log.get(place).copied()
 }
 
@@ -109,7 +113,7 @@ impl Checker {
         let kept = self.check_log(node, id, status);
         let seen = &self.last_seen[&id];
         if kept < before.max(seen.log.len()) || seen.durable != status.durable {
-            let durable = position(&seen.log, status.durable);
+            let durable = position_at(&seen.log, status.durable);
             let there = durable.is_some_and(|it| member.disk.durable().holds(it));
             assert!(there, "{id}: {} is not durable", status.durable);
         }
@@ -118,9 +122,9 @@ impl Checker {
         self.check_commit(members, id, status);
         if status.role == RoleKind::Leader {
             self.check_leader((id, member.directory), status, kept == before);
-            self.check_match(members, id, status);
+            self.check_match_indexes(members, id, status);
         }
-        self.check_duties(id, status, cause);
+        self.check_step_down_rules(id, status, cause);
         let seen = self.last_seen.get_mut(&id).expect("looked at just now");
         (seen.role, seen.term, seen.voted_for) = (status.role, status.term, status.voted_for);
         (seen.commit, seen.applied, seen.durable) = (status.commit, status.applied, status.durable);
@@ -151,7 +155,7 @@ impl Checker {
         let Self { last_seen, entries, committed, .. } = self;
         let seen = last_seen.get_mut(&id).expect("looked at just now");
         seen.steps += 1;
-        let (base, last) = (slot(status.base.index), slot(status.last.index));
+        let (base, last) = (to_usize(status.base.index), to_usize(status.last.index));
         if status.base != seen.base {
             assert!(base <= committed.len(), "{id}: compacted beyond what is committed");
             let below = base.checked_sub(1).map(|place| committed[place].position());
@@ -168,7 +172,7 @@ impl Checker {
         while kept > 0 && seen.log[kept - 1] != now(kept) {
             kept -= 1;
         }
-        assert!(kept >= slot(seen.commit), "{id}: a committed entry is gone");
+        assert!(kept >= to_usize(seen.commit), "{id}: a committed entry is gone");
         seen.log.truncate(kept);
         let audit = seen.steps.is_multiple_of(STEPS_BETWEEN_AUDITS);
         let first = if audit { base + 1 } else { base.max(kept) + 1 };
@@ -204,8 +208,8 @@ impl Checker {
         }
         let node = members[&id].node.as_ref().expect("a node that moves runs");
         for index in (seen.commit.0 + 1..=status.commit.0).map(LogIndex) {
-            let here = position(&seen.log, index).expect("committed is in the log");
-            if let Some(chosen) = self.position_committed(index) {
+            let here = position_at(&seen.log, index).expect("committed is in the log");
+            if let Some(chosen) = self.committed_position(index) {
                 assert_eq!(chosen, here, "State Machine Safety: {id} at {index}");
                 continue;
             }
@@ -215,7 +219,9 @@ impl Checker {
             // A disk that lost the entry still counts: its node votes for no log that lacks it. A
             // node that is gone for good votes for no log at all.
             let on_disk = |id: &NodeId| {
-                self.is_kept(members, &seen.membership, *id, |it| has_or_had(it, entry.position()))
+                self.is_on_member_disk(members, &seen.membership, *id, |it| {
+                    holds_or_lost(it, entry.position())
+                })
             };
             let have = seen.membership.nodes().filter(on_disk).collect();
             assert!(
@@ -251,17 +257,17 @@ impl Checker {
         assert!(!led || append_only, "Leader Append-Only: {id}");
         if led && seen.membership_index != status.membership_index {
             self.configurations += 1;
-            check_quorums_meet(&seen.membership, &status.membership);
+            check_quorums_overlap(&seen.membership, &status.membership);
         }
     }
 
     /// Within its term a leader steps down only when its timer says so, or when a configuration
     /// without its vote is committed, and then it must (thesis §4.2.2). Any leader ends a committed
     /// joint phase at once (§6). Both require that an entry of the leader's own term is committed.
-    fn check_duties(&mut self, id: NodeId, status: &Status, cause: &Cause) {
+    fn check_step_down_rules(&mut self, id: NodeId, status: &Status, cause: &Cause) {
         let seen = self.last_seen.get_mut(&id).expect("looked at just now");
         let (commit, led) = (status.commit, seen.role == RoleKind::Leader);
-        let of_term = position(&seen.log, commit).is_some_and(|last| last.term == status.term);
+        let of_term = position_at(&seen.log, commit).is_some_and(|last| last.term == status.term);
         let without_it = |at: LogIndex, membership: &Membership| {
             of_term && at <= commit && !membership.is_joint() && !membership.is_voter(id)
         };
@@ -283,19 +289,20 @@ impl Checker {
 
     /// The match index of a peer never exceeds the entries on the peer's disk. It never falls,
     /// unless the peer has come back with another disk.
-    fn check_match(
+    fn check_match_indexes(
         &mut self,
         members: &BTreeMap<NodeId, Member<impl Storage>>,
         id: NodeId,
         status: &Status,
     ) {
-        let Seen { matches, log, .. } = self.last_seen.get_mut(&id).expect("looked at just now");
+        let ObservedState { matches, log, .. } =
+            self.last_seen.get_mut(&id).expect("looked at just now");
         // The leader forgets removed members: if their numbers come back, they count from zero.
         matches.retain(|(peer, ..)| status.membership.contains(*peer));
         for peer in &status.peers {
             assert!(peer.match_index < peer.next_index, "match below next: {id} of {}", peer.id);
             assert!(peer.next_index <= status.last.index.next(), "next beyond the log: {id}");
-            let disk = living_disk_of(members, &status.membership, peer.id);
+            let disk = live_member_disk(members, &status.membership, peer.id);
             let incarnation = disk.map_or(Incarnation(0), |it| it.incarnation);
             match matches.iter_mut().find(|(known, ..)| *known == peer.id) {
                 Some(known) => {
@@ -314,11 +321,11 @@ impl Checker {
                 }
                 None => {}
             }
-            let matching = position(log, peer.match_index).expect("it matches within the log");
+            let matching = position_at(log, peer.match_index).expect("it matches within the log");
             // Once the peer knows a newer term, its log may change without the knowledge of a
             // deposed leader.
             if let Some(disk) = disk.filter(|disk| disk.hard_state.term == status.term) {
-                let had = has_or_had(disk, matching);
+                let had = holds_or_lost(disk, matching);
                 assert!(had, "match beyond the disk: {id} of {}", peer.id);
             }
         }
@@ -326,7 +333,7 @@ impl Checker {
 }
 
 /// Any two majorities of consecutive configurations must share a node (thesis §4.1).
-fn check_quorums_meet(before: &Membership, after: &Membership) {
+fn check_quorums_overlap(before: &Membership, after: &Membership) {
     let mut all: Vec<NodeId> = before.nodes().chain(after.nodes()).collect();
     all.sort_unstable();
     all.dedup();

@@ -14,7 +14,7 @@ use crate::storage::Storage;
 
 impl<D: Storage, M: StateMachine> Cluster<D, M> {
     /// The time on both clocks of a node.
-    fn clocks(&self, id: NodeId) -> (Instant, Timestamp) {
+    fn read_clocks(&self, id: NodeId) -> (Instant, Timestamp) {
         let own = self.wall_clock(id);
         let agreed = self.members.get(&id).map(|member| member.clocks.agreed(self.now, own));
         (self.clock(id), agreed.unwrap_or(own))
@@ -46,7 +46,7 @@ impl<D: Storage, M: StateMachine> Cluster<D, M> {
         id: NodeId,
         commands: Vec<Bytes>,
     ) -> Result<Proposed, ProposeRefused> {
-        let (now, timestamp) = self.clocks(id);
+        let (now, timestamp) = self.read_clocks(id);
         let taken = self.node_mut(id).propose(now, timestamp, commands);
         if let Ok(Proposed { first, last }) = taken {
             self.checker.on_taken(id, first.term, first.index..=last.index);
@@ -62,7 +62,7 @@ impl<D: Storage, M: StateMachine> Cluster<D, M> {
         target: &Membership,
         expected: Option<LogIndex>,
     ) -> Result<LogPosition, ChangeRefusal> {
-        let (now, timestamp) = self.clocks(id);
+        let (now, timestamp) = self.read_clocks(id);
         let taken = self.node_mut(id).change_membership(now, timestamp, target, expected);
         let asked = taken.is_ok().then(|| target.clone());
         if let Ok(change) = taken {
@@ -101,7 +101,7 @@ impl<D: Storage, M: StateMachine> Cluster<D, M> {
         if is_held || self.replica(id).applied().index != status.applied {
             return None;
         }
-        let bytes = self.snapshot(id, status.applied);
+        let bytes = self.snapshot_bytes(id, status.applied);
         let member = self.members.get_mut(&id)?;
         let kept = member.disk.keep(base, &bytes);
         let snapshot = self.unless_failed(id, kept)?;
@@ -119,7 +119,7 @@ impl<D: Storage, M: StateMachine> Cluster<D, M> {
         let held = status.snapshot.filter(|held| held.position.index == applied);
         let base = held.and_then(|held| self.node(id).snapshot_base(held.position.index));
         let Some(base) = base else { return false };
-        let bytes = self.snapshot(id, applied);
+        let bytes = self.snapshot_bytes(id, applied);
         let Some(member) = self.members.get_mut(&id) else { return false };
         let kept = member.disk.keep(base, &bytes);
         let kept = self.unless_failed(id, kept);
@@ -129,7 +129,7 @@ impl<D: Storage, M: StateMachine> Cluster<D, M> {
         })
     }
 
-    fn snapshot(&self, id: NodeId, applied: LogIndex) -> Bytes {
+    fn snapshot_bytes(&self, id: NodeId, applied: LogIndex) -> Bytes {
         let replica = self.replica(id);
         assert_eq!(replica.applied().index, applied, "{id}: the machine is elsewhere");
         replica.machine().snapshot()

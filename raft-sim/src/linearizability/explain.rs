@@ -27,9 +27,9 @@ impl fmt::Display for Explanation {
 pub(super) fn explain<M: Model>(model: &M, history: &[OperationOf<M>], steps: u64) -> Explanation {
     // Each attempt with fewer answers may take a few times as long as the proof itself, because
     // more operations are pending.
-    let shrinking = Shrinking { model, budget: steps.saturating_mul(4).saturating_add(10_000) };
+    let shrinking = Minimizer { model, budget: steps.saturating_mul(4).saturating_add(10_000) };
     let prefix = shrinking.shortest_prefix(history);
-    let core = shrinking.forget_answers(prefix);
+    let core = shrinking.drop_unneeded_responses(prefix);
     let mut search = Search::new(model, &core);
     // The history is known to be illegal; this run finds the longest order.
     let _illegal = search.run(shrinking.budget);
@@ -41,12 +41,12 @@ pub(super) fn explain<M: Model>(model: &M, history: &[OperationOf<M>], steps: u6
     Explanation { contradiction, longest_order, text }
 }
 
-struct Shrinking<'a, M> {
+struct Minimizer<'a, M> {
     model: &'a M,
     budget: u64,
 }
 
-impl<M: Model> Shrinking<'_, M> {
+impl<M: Model> Minimizer<'_, M> {
     fn is_illegal(&self, history: &[OperationOf<M>]) -> bool {
         Search::new(self.model, history).run(self.budget) == Some(false)
     }
@@ -57,15 +57,15 @@ impl<M: Model> Shrinking<'_, M> {
         let mut times: Vec<u64> =
             history.iter().filter_map(|one| one.returned.as_ref().map(|(time, _)| *time)).collect();
         times.sort_unstable();
-        let legal = times.partition_point(|&time| !self.is_illegal(&known_at::<M>(history, time)));
+        let legal = times.partition_point(|&time| !self.is_illegal(&prefix_at::<M>(history, time)));
         // Only a search that gave up can make every prefix look legal.
-        times.get(legal).map_or_else(|| history.to_vec(), |&time| known_at::<M>(history, time))
+        times.get(legal).map_or_else(|| history.to_vec(), |&time| prefix_at::<M>(history, time))
     }
 
     /// Forgets answers, the oldest first, as long as the rest is still illegal. Forgetting an
     /// answer never makes a linearizable history illegal, so the rest is a reason. Leaving out
     /// whole operations would not be sound.
-    fn forget_answers(&self, mut history: Vec<OperationOf<M>>) -> Vec<OperationOf<M>> {
+    fn drop_unneeded_responses(&self, mut history: Vec<OperationOf<M>>) -> Vec<OperationOf<M>> {
         let mut by_return: Vec<(u64, usize)> = history
             .iter()
             .enumerate()
@@ -85,7 +85,7 @@ impl<M: Model> Shrinking<'_, M> {
 /// The part of the history that was known at `time`. Operations that had not begun stay in their
 /// places, so that the numbers stay valid, but as pending ones that begin after everything else:
 /// they explain nothing.
-fn known_at<M: Model>(history: &[OperationOf<M>], time: u64) -> Vec<OperationOf<M>> {
+fn prefix_at<M: Model>(history: &[OperationOf<M>], time: u64) -> Vec<OperationOf<M>> {
     let mut known = history.to_vec();
     for operation in &mut known {
         if operation.call > time {
@@ -108,7 +108,7 @@ fn render<M: Model>(
         contradiction.len(),
         history.iter().filter(|one| one.returned.is_some()).count(),
     )];
-    lines.extend(contradiction.iter().map(|&number| line::<M>(&core[number])));
+    lines.extend(contradiction.iter().map(|&number| format_operation::<M>(&core[number])));
     let mut others: Vec<_> = core
         .iter()
         .filter(|one| {
@@ -120,7 +120,7 @@ fn render<M: Model>(
     others.sort_by_key(|one| one.call);
     if !others.is_empty() {
         lines.push("these may have happened, and do not explain it:".to_owned());
-        lines.extend(others.iter().take(OTHERS_MAX).map(|one| line::<M>(one)));
+        lines.extend(others.iter().take(OTHERS_MAX).map(|one| format_operation::<M>(one)));
         if others.len() > OTHERS_MAX {
             lines.push(format!("  and {} more", others.len() - OTHERS_MAX));
         }
@@ -141,7 +141,7 @@ fn render<M: Model>(
 /// How many of the operations that explain nothing are shown.
 const OTHERS_MAX: usize = 12;
 
-fn line<M: Model>(operation: &OperationOf<M>) -> String {
+fn format_operation<M: Model>(operation: &OperationOf<M>) -> String {
     let super::Operation { client, call, input, returned } = operation;
     match returned {
         Some((time, output)) => {

@@ -3,7 +3,7 @@
 
 use std::fmt;
 
-use super::story;
+use super::run_with_trace;
 use crate::campaign::Broken;
 use crate::simulation::{Plan, Report, Watch};
 
@@ -41,7 +41,7 @@ impl Unstable {
     where
         R: Fn(&Plan, Watch) -> Report,
     {
-        let ((_, one), (_, other)) = (story(run, plan), story(run, plan));
+        let ((_, one), (_, other)) = (run_with_trace(run, plan), run_with_trace(run, plan));
         let same = one.iter().zip(&other).take_while(|(one, other)| one == other).count();
         let parts = same < one.len() || same < other.len();
         let parting = parts.then(|| Parting {

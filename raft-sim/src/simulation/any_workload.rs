@@ -18,10 +18,10 @@ fn run(plan: &Plan, workload: AnyWorkload, watch: Watch) -> Report {
     Simulation::new(plan, workload, watch).run()
 }
 
-pub(super) struct AnyWorkload(pub(super) Box<dyn Dynamic>);
+pub(super) struct AnyWorkload(pub(super) Box<dyn DynWorkload>);
 
 /// The functions of [`Workload`] for a machine of any type.
-pub(super) trait Dynamic {
+pub(super) trait DynWorkload {
     fn new_machine(&self) -> Box<dyn StateMachine>;
     fn next_of(&self, client: u64, number: u64, random: &mut fastrand::Rng) -> Operation;
     fn has_decided(&self, command: &Bytes, response: &Bytes) -> bool;
@@ -29,7 +29,7 @@ pub(super) trait Dynamic {
     fn checked(&self, history: &History) -> Result<(), String>;
 }
 
-impl<W: Workload> Dynamic for W {
+impl<W: Workload> DynWorkload for W {
     fn new_machine(&self) -> Box<dyn StateMachine> {
         Box::new(self.machine())
     }

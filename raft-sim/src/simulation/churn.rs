@@ -18,32 +18,32 @@ const GROWN: usize = 7;
 
 impl<W: Workload> Simulation<W> {
     /// Takes the next step towards the goal of the operators.
-    pub(super) fn churn(&mut self) {
-        let Some(leader) = self.leader() else { return };
+    pub(super) fn churn_membership(&mut self) {
+        let Some(leader) = self.pick_leader() else { return };
         let status = self.cluster.node(leader).status();
         let now = status.membership;
         let (choice, settled) = (self.random.u8(..10), !now.is_joint());
         let only = now.voters().len() == 1;
         match (self.trouble.goal, choice) {
-            (_, 0) => self.replace_while_another_is_down(leader, &now),
+            (_, 0) => self.replace_voter_during_outage(leader, &now),
             (_, 1) if !only => {
                 let without = now.without(leader).ok();
-                if without.is_some_and(|target| self.ask_for(leader, &target, None)) {
-                    self.count(Kind::LeaderRemoved);
+                if without.is_some_and(|target| self.request_change(leader, &target, None)) {
+                    self.count_fault(Kind::LeaderRemoved);
                 }
             }
-            (_, 2) => self.hand_over(),
-            (_, 3) => self.wipe(),
+            (_, 2) => self.transfer_leadership(),
+            (_, 3) => self.wipe_or_damage_disk(),
             (Some(Goal::Grow), _) if settled && now.voters().len() >= GROWN => {
-                self.count(Kind::Grown);
+                self.count_fault(Kind::Grown);
                 self.trouble.goal = Some(Goal::Shrink);
             }
             (Some(Goal::Shrink), _) if settled && only && now.learners().is_empty() => {
-                self.count(Kind::Shrunk);
+                self.count_fault(Kind::Shrunk);
                 self.trouble.goal = Some(Goal::Grow);
             }
-            (Some(Goal::Grow), _) => self.grow(leader, &now),
-            (Some(Goal::Shrink), _) => self.shrink(leader, &now),
+            (Some(Goal::Grow), _) => self.grow_cluster(leader, &now),
+            (Some(Goal::Shrink), _) => self.shrink_cluster(leader, &now),
             (None, _) => {
                 let grow = now.voters().len() < 4;
                 self.trouble.goal = Some(if grow { Goal::Grow } else { Goal::Shrink });
@@ -52,7 +52,7 @@ impl<W: Workload> Simulation<W> {
     }
 
     /// Adds new nodes as learners first; then promotes them to voters, one by one or all together.
-    fn grow(&mut self, leader: NodeId, now: &Membership) {
+    fn grow_cluster(&mut self, leader: NodeId, now: &Membership) {
         while self.cluster.members.len() < GROWN && self.add_node().is_some() {}
         let outside: Vec<NodeId> =
             self.cluster.ids().into_iter().filter(|&id| !now.contains(id)).collect();
@@ -67,11 +67,11 @@ impl<W: Workload> Simulation<W> {
                 target = target.with_learner(id).unwrap_or(target);
             }
         }
-        self.ask_for(leader, &target, None);
+        self.request_change(leader, &target, None);
     }
 
     /// Removes one node, or all except the leader.
-    fn shrink(&mut self, leader: NodeId, now: &Membership) {
+    fn shrink_cluster(&mut self, leader: NodeId, now: &Membership) {
         let all = self.random.u8(..4) == 0;
         let others: Vec<NodeId> = now.nodes().filter(|&id| id != leader).collect();
         let mut target = now.target();
@@ -79,10 +79,10 @@ impl<W: Workload> Simulation<W> {
         for &id in others.iter().skip(if all { 0 } else { first }).take(if all { 99 } else { 1 }) {
             target = target.without(id).unwrap_or(target);
         }
-        self.ask_for(leader, &target, None);
+        self.request_change(leader, &target, None);
     }
 
-    fn replace_while_another_is_down(&mut self, leader: NodeId, now: &Membership) {
+    fn replace_voter_during_outage(&mut self, leader: NodeId, now: &Membership) {
         let others: Vec<NodeId> = now.voters().iter().copied().filter(|&id| id != leader).collect();
         let (one, other) = (self.random.usize(..others.len().max(1)), self.random.bool());
         if others.len() < 2 {
@@ -98,8 +98,10 @@ impl<W: Workload> Simulation<W> {
         } else {
             without.and_then(|it| it.with_learner(new))
         };
-        if self.runs(leader) && target.is_ok_and(|target| self.ask_for(leader, &target, None)) {
-            self.count(Kind::ReplacedWhileDown);
+        if self.is_running(leader)
+            && target.is_ok_and(|target| self.request_change(leader, &target, None))
+        {
+            self.count_fault(Kind::ReplacedWhileDown);
         }
     }
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use raft_core::{Instant, LogIndex};
 
 use super::traffic::{Answer, Caller, ClientRequest, Refusal, Traffic};
-use super::{Happening, Simulation};
+use super::{SimEvent, Simulation};
 use crate::history::{End, Freshness, Request};
 use crate::machine::{Operation, Workload};
 
@@ -39,7 +39,7 @@ pub struct ClientOptions {
 }
 
 impl ClientOptions {
-    pub(super) fn draw(random: &mut fastrand::Rng) -> Self {
+    pub(super) fn random(random: &mut fastrand::Rng) -> Self {
         let millis = |of: u64| Duration::from_millis(of);
         Self {
             count: random.u64(1..=8),
@@ -52,7 +52,7 @@ impl ClientOptions {
 
     /// Changes the options so that the cluster can serve all clients, and they wait for their
     /// answers.
-    pub(super) fn patient(self) -> Self {
+    pub(super) fn without_overload(self) -> Self {
         let apply_max = self.apply_max.min(Duration::from_millis(3));
         Self {
             count: self.count.max(4),
@@ -63,7 +63,7 @@ impl ClientOptions {
         }
     }
 
-    pub(super) fn all(&self) -> u64 {
+    pub(super) fn total_clients(&self) -> u64 {
         if self.flood { self.count * 10 } else { self.count }
     }
 }
@@ -73,14 +73,14 @@ impl ClientOptions {
 pub(super) struct Client {
     /// How often the client had a chance to begin an operation.
     ticks: u64,
-    under_way: Option<UnderWay>,
+    under_way: Option<InFlight>,
     /// The highest index that the client has been told.
     seen: LogIndex,
 }
 
 /// An operation that has not ended.
 #[derive(Debug)]
-struct UnderWay {
+struct InFlight {
     /// The place of the operation in the history.
     operation: usize,
     number: u64,
@@ -99,7 +99,7 @@ impl Client {
     }
 
     /// The highest index that the client has been told.
-    pub(super) fn seen(&self) -> LogIndex {
+    pub(super) fn highest_seen_index(&self) -> LogIndex {
         self.seen
     }
 
@@ -111,50 +111,50 @@ impl Client {
 impl<W: Workload> Simulation<W> {
     /// Starts the clients, one after the other. The last one waits for the second phase.
     pub(super) fn start_clients(&mut self) {
-        for client in 0..self.options.clients.all() {
+        for client in 0..self.options.clients.total_clients() {
             self.clients.push(Client::new());
-            self.next_tick(client);
+            self.schedule_client_tick(client);
         }
         self.clients.push(Client::new());
     }
 
     /// The client that tests for progress in the second phase.
-    pub(super) fn prober(&self) -> u64 {
-        self.options.clients.all()
+    pub(super) fn probe_client(&self) -> u64 {
+        self.options.clients.total_clients()
     }
 
-    pub(super) fn next_tick(&mut self, client: u64) {
+    pub(super) fn schedule_client_tick(&mut self, client: u64) {
         let ClientOptions { count, .. } = self.options.clients;
         let times = |count| u32::try_from(count).expect("a few");
         let often = self.options.client_interval * times(count);
         let wait = match (self.chaos, self.begin_operations) {
             (true, _) => often * 2,
-            (false, true) => Duration::from_millis(50) * times(self.prober()),
+            (false, true) => Duration::from_millis(50) * times(self.probe_client()),
             (false, false) => Duration::from_millis(200),
         };
-        let wait = self.up_to(wait);
-        self.later(wait, Happening::Traffic(Traffic::Tick(client)));
+        let wait = self.random_delay(wait);
+        self.schedule(wait, SimEvent::Traffic(Traffic::Tick(client)));
     }
 
     /// Gives a client that got its answer a new turn soon, besides its regular turns.
-    fn step_soon(&mut self, client: u64) {
-        let wait = self.up_to(self.options.client_interval);
+    fn schedule_client_step(&mut self, client: u64) {
+        let wait = self.random_delay(self.options.client_interval);
         if self.chaos {
-            self.later(wait, Happening::Traffic(Traffic::Step(client)));
+            self.schedule(wait, SimEvent::Traffic(Traffic::Step(client)));
         }
     }
 
     /// Gives a client its turn: it begins an operation, or tries another node if it has waited too
     /// long.
-    pub(super) fn step(&mut self, client: u64) {
-        let (now, prober) = (self.cluster.now, self.prober());
-        let me = &mut self.clients[at(client)];
+    pub(super) fn step_client(&mut self, client: u64) {
+        let (now, prober) = (self.cluster.now, self.probe_client());
+        let me = &mut self.clients[client_slot(client)];
         me.ticks += 1;
         let Some(under_way) = &mut me.under_way else {
             let may_begin = if client == prober {
                 me.seen == LogIndex(0) // Otherwise it has its answer.
             } else {
-                self.begin_operations && self.intervenes()
+                self.begin_operations && self.may_inject()
             };
             if may_begin {
                 self.begin_operation(client);
@@ -167,17 +167,17 @@ impl<W: Workload> Simulation<W> {
             }
             under_way.doubtful = true;
         }
-        if self.may_try_again(client) {
+        if self.may_retry(client) {
             self.report.retries += 1;
-            self.ask(client);
+            self.send_request(client);
         } else {
-            self.give_up_asking(client);
+            self.abandon_operation(client);
         }
     }
 
     fn begin_operation(&mut self, client: u64) {
-        let number = self.clients[at(client)].ticks;
-        let seen = self.clients[at(client)].seen;
+        let number = self.clients[client_slot(client)].ticks;
+        let seen = self.clients[client_slot(client)].seen;
         let request = match self.workload.next(client, number, &mut self.random) {
             // In a lull clients only read.
             Operation::Write { .. }
@@ -187,14 +187,14 @@ impl<W: Workload> Simulation<W> {
             }
             Operation::Write { command, repeatable } => Request::Write { command, repeatable },
             // Only a write is progress.
-            Operation::Query(_) if client == self.prober() => return,
-            Operation::Query(query) => Request::Read { query, how: self.freshness(seen) },
+            Operation::Query(_) if client == self.probe_client() => return,
+            Operation::Query(query) => Request::Read { query, how: self.random_consistency(seen) },
         };
         self.report.operations += 1;
         let called = self.report.events;
-        let operation = self.history.begin((client, number), request, called);
+        let operation = self.history.record_call((client, number), request, called);
         let began = self.cluster.now;
-        self.clients[at(client)].under_way = Some(UnderWay {
+        self.clients[client_slot(client)].under_way = Some(InFlight {
             operation,
             number,
             began,
@@ -203,10 +203,10 @@ impl<W: Workload> Simulation<W> {
             doubtful: false,
             patient_until: began,
         });
-        self.ask(client);
+        self.send_request(client);
     }
 
-    fn freshness(&mut self, seen: LogIndex) -> Freshness {
+    fn random_consistency(&mut self, seen: LogIndex) -> Freshness {
         let more = self.random.u64(..8).saturating_sub(4);
         match self.random.u8(..8) {
             0..=2 => Freshness::Linearizable,
@@ -217,10 +217,10 @@ impl<W: Workload> Simulation<W> {
     }
 
     /// Sends the current operation of a client to a node.
-    fn ask(&mut self, client: u64) {
+    fn send_request(&mut self, client: u64) {
         let mut ids = self.cluster.ids();
         let mut patience = self.options.clients.patience;
-        if client == self.prober() {
+        if client == self.probe_client() {
             ids.retain(|id| self.good.contains(id));
             patience = self.timeout().max(Duration::from_millis(100));
         }
@@ -228,9 +228,9 @@ impl<W: Workload> Simulation<W> {
         let Some(&anyone) = ids.get(anyone) else { return };
         // Like a balancer, the client knows the leader more often than not.
         let knows = self.random.u8(..3) > 0;
-        let to = self.leader().filter(|to| knows && ids.contains(to)).unwrap_or(anyone);
+        let to = self.pick_leader().filter(|to| knows && ids.contains(to)).unwrap_or(anyone);
         let now = self.cluster.now;
-        let me = &mut self.clients[at(client)];
+        let me = &mut self.clients[client_slot(client)];
         let under_way = me.under_way.as_mut().expect("there is something to ask");
         under_way.attempt += 1;
         under_way.refused = false;
@@ -247,47 +247,49 @@ impl<W: Workload> Simulation<W> {
         let request = self.history.operation(caller.operation).request.clone();
         let asked = ClientRequest { caller, request };
         let workload = Rc::clone(&self.workload);
-        self.note_often(&(2_u8, to, &asked), || format!("{} → {to}", asked.told(&*workload)));
-        self.carry(Traffic::Request(to, asked));
+        self.trace_frequent(&(2_u8, to, &asked), || {
+            format!("{} → {to}", asked.describe(&*workload))
+        });
+        self.send_traffic(Traffic::Request(to, asked));
     }
 
-    fn may_try_again(&self, client: u64) -> bool {
-        let Some(under_way) = &self.clients[at(client)].under_way else { return false };
+    fn may_retry(&self, client: u64) -> bool {
+        let Some(under_way) = &self.clients[client_slot(client)].under_way else { return false };
         let request = &self.history.operation(under_way.operation).request;
         let repeatable = !matches!(request, Request::Write { repeatable: false, .. });
         let tries = self.options.clients.tries;
         let age = self.cluster.now.since(under_way.began);
         (repeatable || !under_way.doubtful)
-            && (under_way.attempt < tries || client == self.prober())
+            && (under_way.attempt < tries || client == self.probe_client())
             && age < OPERATION_MAX
     }
 
-    fn give_up_asking(&mut self, client: u64) {
-        let under_way = self.clients[at(client)].under_way.take();
-        let UnderWay { operation, number, doubtful, .. } = under_way.expect("there is something");
+    fn abandon_operation(&mut self, client: u64) {
+        let under_way = self.clients[client_slot(client)].under_way.take();
+        let InFlight { operation, number, doubtful, .. } = under_way.expect("there is something");
         let at = self.report.events;
         let end = if doubtful { End::Open } else { End::Refused { at } };
         self.report.given_up += 1;
-        self.note_often(&(3_u8, client, number, doubtful), || {
+        self.trace_frequent(&(3_u8, client, number, doubtful), || {
             format!("c{client}#{number} is given up, {}", if doubtful { "open" } else { "refused" })
         });
-        self.history.end(operation, end);
+        self.history.record_end(operation, end);
     }
 
     /// Gives an answer to a client. It ignores late answers, except that the prober accepts an
     /// answer to any of its attempts: it sends many, and a leader's disk may be slow for ever.
-    pub(super) fn hear(&mut self, caller: Caller, answer: Answer) {
+    pub(super) fn on_client_response(&mut self, caller: Caller, answer: Answer) {
         let (workload, request) =
             (Rc::clone(&self.workload), self.history.operation(caller.operation).request.clone());
-        self.note_often(&(4_u8, caller, &answer), || {
-            format!("{caller} hears {}", answer.told(&request, &*workload))
+        self.trace_frequent(&(4_u8, caller, &answer), || {
+            format!("{caller} hears {}", answer.describe(&request, &*workload))
         });
         let Caller { client, number, attempt, operation, until, .. } = caller;
-        let (now, at_event, prober) = (self.cluster.now, self.report.events, self.prober());
-        let me = &mut self.clients[at(client)];
-        let this_attempt = |it: &UnderWay| it.attempt == attempt && !it.refused && now <= until;
+        let (now, at_event, prober) = (self.cluster.now, self.report.events, self.probe_client());
+        let me = &mut self.clients[client_slot(client)];
+        let this_attempt = |it: &InFlight| it.attempt == attempt && !it.refused && now <= until;
         let late = client == prober && matches!(answer, Answer::Done { .. });
-        let heard = |it: &UnderWay| it.number == number && (late || this_attempt(it));
+        let heard = |it: &InFlight| it.number == number && (late || this_attempt(it));
         if !me.under_way.as_ref().is_some_and(heard) {
             return;
         }
@@ -297,9 +299,9 @@ impl<W: Workload> Simulation<W> {
                 me.under_way = None;
                 me.seen = me.seen.max(position.index);
                 let end = End::Answered { at: at_event, position, response };
-                self.history.end(operation, end);
+                self.history.record_end(operation, end);
                 self.count_answer(operation);
-                self.step_soon(client);
+                self.schedule_client_step(client);
             }
             Answer::Refused(why) => {
                 under_way.refused = true;
@@ -326,20 +328,20 @@ impl<W: Workload> Simulation<W> {
     }
 
     /// Sends a message between a client and a node, which may be lost.
-    pub(super) fn carry(&mut self, traffic: Traffic) {
+    pub(super) fn send_traffic(&mut self, traffic: Traffic) {
         let (loss, seed) = (self.random.f64(), self.random.u64(..));
         let calm = Duration::from_millis(5);
         let longest = if self.chaos { self.options.delay_max } else { calm };
-        let wait = self.up_to(longest);
-        if self.chaos && loss < self.options.loss && self.may_intervene(seed) {
+        let wait = self.random_delay(longest);
+        if self.chaos && loss < self.options.loss && self.may_inject_for(seed) {
             self.report.lost += 1;
-            return self.note_often(&(5_u8, seed), || format!("lost: {traffic}"));
+            return self.trace_frequent(&(5_u8, seed), || format!("lost: {traffic}"));
         }
-        self.later(wait, Happening::Traffic(traffic));
+        self.schedule(wait, SimEvent::Traffic(traffic));
     }
 }
 
 /// The index of a client in the list.
-pub(super) fn at(client: u64) -> usize {
+pub(super) fn client_slot(client: u64) -> usize {
     usize::try_from(client).expect("a few clients")
 }

@@ -7,7 +7,7 @@ use raft_core::{Input, LogPosition, NodeId, RoleKind};
 use raft_wal::Repair;
 use raft_wal::sim::{Fault, FaultRule, Operation};
 
-use super::{Happening, Simulation};
+use super::{SimEvent, Simulation};
 use crate::kinds::{Kind, Moment};
 use crate::machine::Workload;
 use crate::storage::Storage;
@@ -20,18 +20,18 @@ impl<W: Workload> Simulation<W> {
     }
 
     /// Lets the log work on its queue. The node gets the receipts when the disk is done.
-    pub(super) fn sync(&mut self, id: NodeId) {
+    pub(super) fn sync_disk(&mut self, id: NodeId) {
         let (life, now) = (self.cluster.members[&id].lives, self.cluster.now);
         if self.busy.get(&id).is_some_and(|&(of, until)| of == life && until > now) {
             return; // This is called again when the disk is done.
         }
-        if !self.receive(id) {
+        if !self.deliver_receipts(id) {
             let waiting = self.disk(id).waiting();
             if waiting == 0 {
                 return;
             }
             let count = self.random.usize(1..=waiting);
-            self.note(|| match waiting {
+            self.trace(|| match waiting {
                 1 => format!("{id} syncs"),
                 _ => format!("{id} syncs {count} of {waiting} writes"),
             });
@@ -47,7 +47,7 @@ impl<W: Workload> Simulation<W> {
             let now_durable = self.disk(id).durable().hard_state;
             if vote != now_durable
                 && now_durable.voted_for.is_some()
-                && self.strike_at(id, Moment::VoteUnsent)
+                && self.inject_at_fault_point(id, Moment::VoteUnsent)
             {
                 // No other node learns of the vote.
                 self.disk(id).take_receipts().for_each(drop);
@@ -56,33 +56,33 @@ impl<W: Workload> Simulation<W> {
             let took = self.disk(id).sim.take_cost();
             if let Progress::NoSpace = progress {
                 self.report.disks.waits_for_room += 1;
-                self.note(|| format!("{id} waits for room"));
-                let wait = self.up_to(Duration::from_millis(100));
-                return self.later(wait, Happening::Sync(id, life));
+                self.trace(|| format!("{id} waits for room"));
+                let wait = self.random_delay(Duration::from_millis(100));
+                return self.schedule(wait, SimEvent::Sync(id, life));
             }
             let leads = self.cluster.node(id).role().0 == RoleKind::Leader;
             if self.chaos && leads && took > self.timeout() {
-                self.count(Kind::SlowLeaderDisk);
+                self.count_fault(Kind::SlowLeaderDisk);
             }
             if took > Duration::ZERO {
                 self.busy.insert(id, (life, now.after(took)));
-                return self.later(took, Happening::Sync(id, life));
+                return self.schedule(took, SimEvent::Sync(id, life));
             }
-            self.receive(id);
+            self.deliver_receipts(id);
         }
         self.poll_soon(id);
-        if !self.runs(id) {
+        if !self.is_running(id) {
             return;
         }
         if self.disk(id).waiting() > 0 {
-            self.sync_later(id);
+            self.schedule_sync(id);
         } else if self.random.u8(..4) == 0 {
-            self.later(Duration::from_millis(10), Happening::Mark(id, life));
+            self.schedule(Duration::from_millis(10), SimEvent::Mark(id, life));
         }
     }
 
     /// Passes the available receipts to a node. Returns false if there are none.
-    fn receive(&mut self, id: NodeId) -> bool {
+    fn deliver_receipts(&mut self, id: NodeId) -> bool {
         let mut some = false;
         for receipt in self.disk(id).take_receipts() {
             self.cluster.step(id, Input::Written(receipt));
@@ -91,7 +91,7 @@ impl<W: Workload> Simulation<W> {
         some
     }
 
-    pub(super) fn mark(&mut self, id: NodeId) {
+    pub(super) fn write_sync_marker(&mut self, id: NodeId) {
         // The last room on a full disk is reserved for votes.
         if self.disk(id).waiting() == 0 {
             let marked = self.disk(id).mark();
@@ -101,21 +101,21 @@ impl<W: Workload> Simulation<W> {
 
     /// Lets some node take a step of a scrub, and carries out the repair that it requests.
     pub(super) fn scrub(&mut self) {
-        if let Some(id) = self.anyone_running() {
+        if let Some(id) = self.pick_running_node() {
             let repair = self.disk(id).scrub();
             match self.cluster.unless_failed(id, repair) {
                 None | Some(Repair::None) => {}
                 Some(repair @ Repair::Entries { .. }) => {
-                    self.note(|| format!("{id} is to write a damaged segment again"));
+                    self.trace(|| format!("{id} is to write a damaged segment again"));
                     self.cluster.members.get_mut(&id).expect("it was scrubbed just now").repair =
                         repair;
                     self.poll(id);
-                    if self.runs(id) {
-                        self.sync_later(id);
+                    if self.is_running(id) {
+                        self.schedule_sync(id);
                     }
                 }
                 Some(Repair::Snapshot) => {
-                    self.note(|| format!("{id} has a damaged snapshot"));
+                    self.trace(|| format!("{id} has a damaged snapshot"));
                     self.without_snapshot.insert(id);
                 }
             }
@@ -123,20 +123,20 @@ impl<W: Workload> Simulation<W> {
         // Nodes with a damaged snapshot write it again or take a newer one: peers may need it
         // before anything new can be committed.
         for id in self.without_snapshot.clone() {
-            if self.runs(id) && self.cluster.cut_snapshot_again(id) {
-                self.note(|| format!("{id} writes its snapshot again"));
+            if self.is_running(id) && self.cluster.cut_snapshot_again(id) {
+                self.trace(|| format!("{id} writes its snapshot again"));
                 self.without_snapshot.remove(&id);
             } else {
-                self.cut(id);
+                self.take_snapshot(id);
             }
         }
-        let wait = self.up_to(self.options.scrub_interval * 2);
-        self.later(wait, Happening::Scrub);
+        let wait = self.random_delay(self.options.scrub_interval * 2);
+        self.schedule(wait, SimEvent::Scrub);
     }
 
     /// Records that a node must take another snapshot, if its newest one turned out damaged.
-    pub(super) fn miss_snapshot(&mut self, id: NodeId) {
-        if let Some(snapshot) = self.runs(id).then(|| self.cluster.node(id).status().snapshot)
+    pub(super) fn flag_damaged_snapshot(&mut self, id: NodeId) {
+        if let Some(snapshot) = self.is_running(id).then(|| self.cluster.node(id).status().snapshot)
             && let Some(snapshot) = snapshot
             && !self.disk(id).holds_snapshot(snapshot)
         {
@@ -145,24 +145,24 @@ impl<W: Workload> Simulation<W> {
     }
 
     /// Causes a fault on the disk of some node.
-    pub(super) fn disk_fault(&mut self) {
+    pub(super) fn inject_disk_fault(&mut self) {
         if !self.chaos {
             return;
         }
-        let wait = self.up_to(self.options.disk_fault_interval * 2);
-        self.later(wait, Happening::DiskFault);
-        if !self.intervenes() {
+        let wait = self.random_delay(self.options.disk_fault_interval * 2);
+        self.schedule(wait, SimEvent::DiskFault);
+        if !self.may_inject() {
             return;
         }
         match self.random.u8(..7) {
-            0 | 1 => return self.rot(),
-            2 | 3 => return self.meddle(),
+            0 | 1 => return self.inject_bit_rot(),
+            2 | 3 => return self.inject_file_fault(),
             _ => {}
         }
-        let Some(id) = self.anyone_running() else { return };
+        let Some(id) = self.pick_running_node() else { return };
         let soon = self.random.u64(..20);
         let error = |on: Operation| FaultRule::new(Fault::Error).on(&[on]).after(soon / 8);
-        let longer = self.up_to(self.timeout() * 4);
+        let longer = self.random_delay(self.timeout() * 4);
         let kind = self.random.u8(..8);
         let sim = self.disk(id).sim.clone();
         match kind {
@@ -172,20 +172,20 @@ impl<W: Workload> Simulation<W> {
             4 => sim.add_fault(error(Operation::Write)),
             5 => sim.add_fault(error(Operation::Read)),
             6 => {
-                self.fill_up(id, soon, longer);
+                self.fill_disks(id, soon, longer);
             }
             _ => {
-                let leader = self.leader().filter(|_| self.random.bool());
-                self.slow_disk(leader.unwrap_or(id), longer, 1 + soon / 8);
+                let leader = self.pick_leader().filter(|_| self.random.bool());
+                self.inject_slow_syncs(leader.unwrap_or(id), longer, 1 + soon / 8);
             }
         }
         let kinds = ["cut", "cut", "error", "sync error", "write error", "read error", "full"];
         let kind = kinds.get(usize::from(kind)).unwrap_or(&"slow");
-        self.note(|| format!("{id} is to have a fault of its disk: {kind}, {soon}"));
+        self.trace(|| format!("{id} is to have a fault of its disk: {kind}, {soon}"));
     }
 
     /// Fills a disk for a while, perhaps others as well.
-    fn fill_up(&mut self, id: NodeId, soon: u64, longer: Duration) {
+    fn fill_disks(&mut self, id: NodeId, soon: u64, longer: Duration) {
         let others = self.random.bool();
         for other in self.cluster.ids() {
             if other == id || others && self.random.bool() {
@@ -193,7 +193,7 @@ impl<W: Workload> Simulation<W> {
                 sim.set_capacity(Some(sim.used_bytes() + 512 * soon));
                 let refusals = sim.stats().space_refusals;
                 self.trouble.full.insert(other, refusals);
-                self.later(longer, Happening::Room(other));
+                self.schedule(longer, SimEvent::Room(other));
             }
         }
     }
@@ -205,51 +205,51 @@ impl<W: Workload> Simulation<W> {
             member.is_some_and(|it| it.disk.sim.stats().space_refusals > *before)
         };
         if self.trouble.full.iter().filter(|&it| refuses(it)).count() > 1 {
-            self.count(Kind::FullDisks);
+            self.count_fault(Kind::FullDisks);
             self.trouble.full.clear();
         }
     }
 
     /// Makes the next `times` syncs of a disk take this long.
-    fn slow_disk(&mut self, id: NodeId, each: Duration, times: u64) {
+    fn inject_slow_syncs(&mut self, id: NodeId, each: Duration, times: u64) {
         let slow = FaultRule::new(Fault::Slow(each)).on(&[Operation::Sync]);
         self.disk(id).sim.add_fault(slow.times(times));
     }
 
-    pub(super) fn make_room(&mut self, id: NodeId) {
+    pub(super) fn free_disk_space(&mut self, id: NodeId) {
         self.count_full_disks();
         self.trouble.full.remove(&id);
         if self.cluster.members.contains_key(&id) {
-            self.note(|| format!("{id} has room again"));
+            self.trace(|| format!("{id} has room again"));
             self.disk(id).sim.set_capacity(None);
         }
     }
 
     /// Changes bytes on a disk. The node restarts later, so that it reads them.
-    pub(super) fn rot(&mut self) {
-        let Some(victim) = self.who_may_lose_its_disk() else { return };
+    pub(super) fn inject_bit_rot(&mut self) {
+        let Some(victim) = self.pick_disk_victim() else { return };
         for _ in 0..self.random.u8(1..=2) {
             if let Some((kind, damage)) = self.disk(victim).rot() {
-                self.count(kind);
-                self.note(|| format!("the disk of {victim} rots: {damage}"));
+                self.count_fault(kind);
+                self.trace(|| format!("the disk of {victim} rots: {damage}"));
                 self.report.disks.disks_damaged += 1;
             }
         }
-        let wait = self.up_to(self.timeout() * 8);
+        let wait = self.random_delay(self.timeout() * 8);
         let life = self.cluster.members[&victim].lives;
-        self.later(wait, Happening::Crash(victim, life));
+        self.schedule(wait, SimEvent::Crash(victim, life));
     }
 
     /// Changes the files of a node that does not run.
-    pub(super) fn meddle(&mut self) {
-        let Some(victim) = self.who_may_lose_its_disk() else { return };
+    pub(super) fn inject_file_fault(&mut self) {
+        let Some(victim) = self.pick_disk_victim() else { return };
         self.crash(victim);
-        if self.cluster.is_up(victim) || self.any_disk_wanting() {
+        if self.cluster.is_up(victim) || self.has_unrepaired_data_loss() {
             return;
         }
         if let Some((kind, what)) = self.disk(victim).meddle() {
-            self.count(kind);
-            self.note(|| format!("the disk of {victim}: {what}"));
+            self.count_fault(kind);
+            self.trace(|| format!("the disk of {victim}: {what}"));
             self.report.disks.disks_damaged += u64::from(self.disk(victim).is_damaged());
         }
     }
@@ -263,41 +263,41 @@ impl<W: Workload> Simulation<W> {
         let waiting = self.disk(id).waiting();
         if waiting > 0 && self.random.bool() {
             let (cut, count) = (self.random.u64(..5), self.random.usize(1..=waiting));
-            self.note(|| format!("{id} loses power {cut} operations into the next of {waiting}"));
+            self.trace(|| format!("{id} loses power {cut} operations into the next of {waiting}"));
             self.disk(id).sim.inject(Fault::PowerCut, cut);
             let _cut_off = self.disk(id).work(count);
         }
         let lost = self.disk(id).waiting();
         self.report.writes_lost += lost as u64;
-        self.note(|| match lost {
+        self.trace(|| match lost {
             0 => format!("{id} crashes"),
             1 => format!("{id} crashes, 1 write was not begun"),
             _ => format!("{id} crashes, {lost} writes were not begun"),
         });
         self.cluster.stop(id);
         if self.random.bool() {
-            self.tell_others_of_its_end(id);
+            self.broadcast_peer_gone(id);
         }
-        self.after_the_end(id);
+        self.on_node_stopped(id);
     }
 
     /// Cleans up after nodes that stopped because of a disk error.
-    pub(super) fn bury_the_failed(&mut self) {
+    pub(super) fn reap_failed_nodes(&mut self) {
         for (id, error) in std::mem::take(&mut self.cluster.failed) {
             assert!(self.chaos, "{id}: {error}");
             self.report.disks.ended_by_disk += 1;
-            self.note(|| format!("{id} ends: {error}"));
-            self.after_the_end(id);
+            self.trace(|| format!("{id} ends: {error}"));
+            self.on_node_stopped(id);
         }
     }
 
-    fn after_the_end(&mut self, id: NodeId) {
+    fn on_node_stopped(&mut self, id: NodeId) {
         self.unpolled.remove(&id);
         self.paused.remove(&id);
         self.trouble.held.remove(&id);
         self.without_snapshot.remove(&id);
-        let wait = self.down_time();
-        self.later(wait, Happening::Restart(id));
+        let wait = self.random_downtime();
+        self.schedule(wait, SimEvent::Restart(id));
     }
 
     /// Starts a stopped node. The start may fail again at any point.
@@ -307,31 +307,34 @@ impl<W: Workload> Simulation<W> {
         }
         let image = self.random.bool();
         if self.chaos {
-            self.trouble_a_start(id);
+            self.inject_boot_faults(id);
         }
         let before = image.then(|| self.disk(id).image());
         let faults = self.disk(id).faults_met();
         let Err(error) = self.cluster.restart(id) else {
             let found = self.disk(id).found.clone();
             self.report.disks.count_start(&found);
-            let (life, at) = (self.life(id), self.cluster.replica(id).applied());
-            self.note(|| {
+            let (life, at) = (self.boot_count(id), self.cluster.replica(id).applied());
+            self.trace(|| {
                 let snapshot = match at {
                     LogPosition::ZERO => String::new(),
                     at => format!(", restores a snapshot as of {at}"),
                 };
-                format!("{id} starts, life {life}: {}{snapshot}", transcript::found(&found))
+                format!(
+                    "{id} starts, life {life}: {}{snapshot}",
+                    transcript::format_recovery(&found)
+                )
             });
-            return self.open_door(id);
+            return self.open_endpoint(id);
         };
-        self.note(|| format!("{id} does not start: {error}"));
+        self.trace(|| format!("{id} does not start: {error}"));
         let injected = self.disk(id).faults_met() > faults;
         let hopeless =
             error.is_safety_refusal() || !injected && self.disk(id).fails_for_good(&error);
         self.cluster.stop(id);
         if hopeless {
             self.report.disks.refusals += 1;
-            return self.give_up(id);
+            return self.destroy_and_replace(id);
         }
         let excused = injected && self.chaos;
         assert!(excused, "{id} does not start, and nothing is wrong with its disk: {error}");
@@ -339,14 +342,14 @@ impl<W: Workload> Simulation<W> {
         // The node never ran in this life, so no other node heard from it: the old state of its
         // disk is as good.
         if before.is_some_and(|image| self.disk(id).put_back(&image)) {
-            self.count(Kind::ImageRestored);
-            self.note(|| format!("the disk of {id} is what it was before"));
+            self.count_fault(Kind::ImageRestored);
+            self.trace(|| format!("the disk of {id} is what it was before"));
         }
-        let wait = self.up_to(self.timeout());
-        self.later(wait, Happening::Restart(id));
+        let wait = self.random_delay(self.timeout());
+        self.schedule(wait, SimEvent::Restart(id));
     }
 
-    fn trouble_a_start(&mut self, id: NodeId) {
+    fn inject_boot_faults(&mut self, id: NodeId) {
         let (kind, soon) = (self.random.u8(..40), self.random.u64(..24));
         let short_io = self.options.short_io;
         let sim = &self.disk(id).sim;
@@ -374,7 +377,7 @@ impl<W: Workload> Simulation<W> {
             let starts_again = disk.is_damaged() || disk.is_cut_off();
             if let Some((life, _)) = self.busy.remove(&id) {
                 // From now on the disk has its normal speed, also for its current operation.
-                self.later(Duration::ZERO, Happening::Sync(id, life));
+                self.schedule(Duration::ZERO, SimEvent::Sync(id, life));
             }
             if !starts_again {
                 continue;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use raft_core::{Consistency, Envelope, Event, Fate, Input, Message, NodeId, RoleKind, Snapshot};
 
-use super::{Happening, Simulation};
+use super::{SimEvent, Simulation};
 use crate::cluster::Effects;
 use crate::machine::Workload;
 use crate::transcript;
@@ -13,18 +13,18 @@ use crate::transcript;
 impl<W: Workload> Simulation<W> {
     pub(super) fn deliver(&mut self, envelope: Envelope) {
         let (from, to) = (envelope.from, envelope.to);
-        if self.is_cut(from, to) || !self.cluster.is_up(to) {
+        if self.is_partitioned(from, to) || !self.cluster.is_up(to) {
             self.report.lost += 1;
-            return self.note_often(&(0_u8, &envelope), || format!("lost: {envelope}"));
+            return self.trace_frequent(&(0_u8, &envelope), || format!("lost: {envelope}"));
         }
-        if !self.lets_in(from, to) {
+        if !self.admits(from, to) {
             self.report.lost += 1;
-            return self.note_often(&(10_u8, &envelope), || format!("not let in: {envelope}"));
+            return self.trace_frequent(&(10_u8, &envelope), || format!("not let in: {envelope}"));
         }
         if self.paused.contains(&to) {
-            return self.trouble.held.entry(to).or_default().push(Happening::Deliver(envelope));
+            return self.trouble.held.entry(to).or_default().push(SimEvent::Deliver(envelope));
         }
-        self.note_often(&(1_u8, &envelope), || &envelope);
+        self.trace_frequent(&(1_u8, &envelope), || &envelope);
         self.heard.insert((to, from), self.cluster.now);
         self.cluster.hear_clock(from, to);
         if !matches!(envelope.message, Message::AppendEntries { .. }) {
@@ -34,33 +34,33 @@ impl<W: Workload> Simulation<W> {
         self.poll_soon(to);
     }
 
-    pub(super) fn is_cut(&self, from: NodeId, to: NodeId) -> bool {
+    pub(super) fn is_partitioned(&self, from: NodeId, to: NodeId) -> bool {
         self.cut.iter().any(|(a, b, _)| (*a, *b) == (from, to))
     }
 
-    pub(super) fn disk_time(&mut self) -> Duration {
+    pub(super) fn disk_latency(&mut self) -> Duration {
         let calm = Duration::from_millis(4);
-        self.up_to(if self.chaos { self.options.sync_max } else { calm })
+        self.random_delay(if self.chaos { self.options.sync_max } else { calm })
     }
 
-    pub(super) fn sync_later(&mut self, id: NodeId) {
-        let wait = self.disk_time();
+    pub(super) fn schedule_sync(&mut self, id: NodeId) {
+        let wait = self.disk_latency();
         let life = self.cluster.members[&id].lives;
-        self.later(wait, Happening::Sync(id, life));
+        self.schedule(wait, SimEvent::Sync(id, life));
     }
 
     /// Polls a node at once, or lets more input queue up first.
     pub(super) fn poll_soon(&mut self, id: NodeId) {
-        if !self.runs(id) {
+        if !self.is_running(id) {
             return; // The disk of the node has just failed.
         }
         if self.random.f64() >= self.options.lazy_poll {
             return self.poll(id);
         }
         if self.unpolled.insert(id) {
-            let wait = self.up_to(Duration::from_millis(2));
+            let wait = self.random_delay(Duration::from_millis(2));
             let life = self.cluster.members[&id].lives;
-            self.later(wait, Happening::Poll(id, life));
+            self.schedule(wait, SimEvent::Poll(id, life));
         }
     }
 
@@ -80,74 +80,75 @@ impl<W: Workload> Simulation<W> {
             incoming,
             compacted,
         } = self.cluster.poll(id);
-        if self.runs(id) {
-            events.iter().for_each(|event| self.follow_members(id, event));
-            events.iter().for_each(|event| self.check_that_it_gave_way(id, event));
+        if self.is_running(id) {
+            events.iter().for_each(|event| self.update_admission(id, event));
+            events.iter().for_each(|event| self.check_campaign_deferral(id, event));
         }
-        let silent = self.strike(id, &events, &messages);
-        events.iter().for_each(|event| self.take_in(id, event));
+        let silent = self.inject_on_output(id, &events, &messages);
+        events.iter().for_each(|event| self.record_node_event(id, event));
         let life = self.cluster.members[&id].lives;
         for _ in 0..chunks {
-            let wait = self.disk_time();
-            self.later(wait, Happening::ReadChunk(id, life));
+            let wait = self.disk_latency();
+            self.schedule(wait, SimEvent::ReadChunk(id, life));
         }
         for _ in 0..incoming {
-            let wait = self.disk_time();
-            self.later(wait, Happening::Store(id, life));
+            let wait = self.disk_latency();
+            self.schedule(wait, SimEvent::Store(id, life));
         }
         if snapshot_due && self.random.u8(..8) > 0 {
-            let wait = self.up_to(self.options.sync_max * 4);
-            self.later(wait, Happening::Cut(id, life));
+            let wait = self.random_delay(self.options.sync_max * 4);
+            self.schedule(wait, SimEvent::Cut(id, life));
         }
         for outcome in &proposals {
             self.report.superseded += u64::from(outcome.fate == Fate::Superseded);
         }
         if wrote || compacted.is_some() {
-            self.sync_later(id);
+            self.schedule_sync(id);
         }
         if let Some(snapshot) = restore.as_ref().map(Snapshot::id) {
-            self.note_often(&(9_u8, id), || format!("{id} is to restore snapshot {snapshot}"));
+            self.trace_frequent(&(9_u8, id), || format!("{id} is to restore snapshot {snapshot}"));
         }
         let restored = restore.map(|snapshot| snapshot.index());
         if let Some(applied) = committed.last().map(|entry| entry.index).or(restored) {
             // In the second phase state machines are fast, because their delays are not part of the
             // test for progress.
             let calm = Duration::from_micros(30);
-            let wait = self.up_to(if self.chaos { self.options.clients.apply_max } else { calm });
-            self.later(wait, Happening::Applied(id, life, applied));
+            let wait =
+                self.random_delay(if self.chaos { self.options.clients.apply_max } else { calm });
+            self.schedule(wait, SimEvent::Applied(id, life, applied));
         }
-        if self.runs(id) {
-            self.settle(id, &proposals, &committed, reads);
+        if self.is_running(id) {
+            self.resolve_requests(id, &proposals, &committed, reads);
         }
         for envelope in messages {
             if silent {
                 self.report.lost += 1;
-                self.note_often(&(0_u8, &envelope), || format!("lost: {envelope}"));
+                self.trace_frequent(&(0_u8, &envelope), || format!("lost: {envelope}"));
             } else {
                 self.transmit(envelope);
             }
         }
         if !committed.is_empty() {
-            self.ask_other_leaders(id);
+            self.read_from_stale_leaders(id);
         }
     }
 
     /// Records and counts an event of a node.
-    fn take_in(&mut self, id: NodeId, event: &Event) {
+    fn record_node_event(&mut self, id: NodeId, event: &Event) {
         let kind = std::mem::discriminant(event);
-        if transcript::shows_in_story(event) {
-            self.note_often(&(id, kind), || transcript::event(id, event));
+        if transcript::shows_in_trace(event) {
+            self.trace_frequent(&(id, kind), || transcript::event(id, event));
         } else {
-            self.trace.take_in(&(id, kind));
+            self.trace.add_to_digest(&(id, kind));
         }
         self.report.count(event);
         if matches!(event, Event::Role { role: RoleKind::Leader, .. }) {
-            self.curse(id);
+            self.attack_new_leader(id);
         }
     }
 
     /// A node that has not loaded its state lets others campaign first.
-    fn check_that_it_gave_way(&mut self, id: NodeId, event: &Event) {
+    fn check_campaign_deferral(&mut self, id: NodeId, event: &Event) {
         match event {
             // A node need not give way if it knows that it may be needed: the other candidate lacks
             // entries that it has.
@@ -164,10 +165,10 @@ impl<W: Workload> Simulation<W> {
 
     /// After an entry has become visible, no other node that believes it leads may answer with an
     /// older state.
-    pub(super) fn ask_other_leaders(&mut self, than: NodeId) {
+    pub(super) fn read_from_stale_leaders(&mut self, than: NodeId) {
         for id in self.cluster.ids() {
             if id != than
-                && self.runs(id)
+                && self.is_running(id)
                 && self.cluster.node(id).role().0 == RoleKind::Leader
                 && self.cluster.read(id, Consistency::Lease).is_ok()
             {
@@ -181,27 +182,28 @@ impl<W: Workload> Simulation<W> {
         // The number of draws is always the same, so that leaving out one of these faults changes
         // nothing else.
         let (loss, duplication) = (self.random.f64(), self.random.f64());
-        let (seed, wait) = (self.random.u64(..), self.up_to(self.options.delay_max * 3));
-        let (late, held) = (self.random.f64(), self.up_to(self.timeout() * 20));
-        self.record(&envelope, self.seed ^ seed);
-        if self.chaos && loss < self.options.loss && self.may_intervene(seed) {
+        let (seed, wait) = (self.random.u64(..), self.random_delay(self.options.delay_max * 3));
+        let (late, held) = (self.random.f64(), self.random_delay(self.timeout() * 20));
+        self.record_for_replay(&envelope, self.seed ^ seed);
+        if self.chaos && loss < self.options.loss && self.may_inject_for(seed) {
             self.report.lost += 1;
-            return self.note_often(&(0_u8, &envelope), || format!("lost: {envelope}"));
+            return self.trace_frequent(&(0_u8, &envelope), || format!("lost: {envelope}"));
         }
         if self.chaos
             && duplication < self.options.duplication
-            && self.may_intervene(seed.wrapping_add(1))
+            && self.may_inject_for(seed.wrapping_add(1))
         {
             self.report.duplicated += 1;
-            self.later(wait, Happening::Deliver(envelope.clone()));
+            self.schedule(wait, SimEvent::Deliver(envelope.clone()));
         }
-        if self.chaos && late < self.options.late && self.may_intervene(seed.wrapping_add(2)) {
-            return self.hold_back(envelope, held);
+        if self.chaos && late < self.options.late && self.may_inject_for(seed.wrapping_add(2)) {
+            return self.delay_message(envelope, held);
         }
         let calm = Duration::from_millis(5);
         let longest = if self.chaos { self.options.delay_max } else { calm };
-        let wait =
-            self.up_to(longest) + self.delay_of_link(&envelope) + self.time_on_wire(&envelope);
-        self.later(wait, Happening::Deliver(envelope));
+        let wait = self.random_delay(longest)
+            + self.link_delay(&envelope)
+            + self.transmission_delay(&envelope);
+        self.schedule(wait, SimEvent::Deliver(envelope));
     }
 }

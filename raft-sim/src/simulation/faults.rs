@@ -7,7 +7,7 @@ use std::time::Duration;
 use raft_core::{Consistency, Envelope, Input, Instant, NodeId};
 
 use super::churn::Goal;
-use super::{Happening, Simulation};
+use super::{SimEvent, Simulation};
 use crate::kinds::Kind;
 use crate::machine::Workload;
 
@@ -44,11 +44,11 @@ const PAUSE_MAX: u32 = 20;
 
 /// Current faults, and the data for later ones.
 #[derive(Default)]
-pub(super) struct Trouble {
+pub(super) struct ActiveFaults {
     /// How many times links were cut or slowed down.
     pub cuts: u64,
     /// Events that wait for a paused node.
-    pub held: BTreeMap<NodeId, Vec<Happening>>,
+    pub held: BTreeMap<NodeId, Vec<SimEvent>>,
     /// Full disks, each with the number of operations that it had refused before.
     pub full: BTreeMap<NodeId, u64>,
     /// Slow links, each with the number of the slowdown and the delay.
@@ -68,18 +68,18 @@ pub(super) struct Trouble {
 }
 
 impl<W: Workload> Simulation<W> {
-    pub(super) fn fault(&mut self) {
+    pub(super) fn inject_fault(&mut self) {
         if !self.chaos {
             return;
         }
-        let wait = self.up_to(self.options.fault_interval * 2);
-        self.later(wait, Happening::Fault);
+        let wait = self.random_delay(self.options.fault_interval * 2);
+        self.schedule(wait, SimEvent::Fault);
         let ids = self.cluster.ids();
-        if ids.is_empty() || !self.intervenes() {
+        if ids.is_empty() || !self.may_inject() {
             return; // All nodes may be gone for good.
         }
         let anyone = ids[self.random.usize(..ids.len())];
-        let leader = self.leader();
+        let leader = self.pick_leader();
         let victim = leader.filter(|_| self.random.bool()).unwrap_or(anyone);
         let kinds = &self.options.faults;
         let kind = kinds.get(self.random.usize(..kinds.len().max(1))).copied();
@@ -89,35 +89,35 @@ impl<W: Workload> Simulation<W> {
         match kind {
             None => self.crash(victim),
             Some(Kind::Pause) => self.pause(victim),
-            Some(Kind::TimerBurst) => self.burst_of_timers(victim),
+            Some(Kind::TimerBurst) => self.fire_timer_burst(victim),
             Some(Kind::FalseAlarm) if self.cluster.is_up(victim) => {
-                self.count(Kind::FalseAlarm);
-                self.tell_others_of_its_end(victim);
+                self.count_fault(Kind::FalseAlarm);
+                self.broadcast_peer_gone(victim);
                 if self.random.bool() {
                     self.partition(&ids, Kind::Isolation);
                 }
             }
             Some(Kind::FalseAlarm) => {}
-            Some(Kind::Storm) => self.storm(&ids),
-            Some(Kind::LeftBehind) => self.leave_behind(LEADER_AWAITED_MAX),
-            Some(Kind::Flap) => self.flap(&ids, victim),
-            Some(Kind::Lull) => self.lull(),
-            Some(Kind::SlowLink) => self.slow_down(&ids, victim),
+            Some(Kind::Storm) => self.start_restart_storm(&ids),
+            Some(Kind::LeftBehind) => self.isolate_past_compaction(LEADER_AWAITED_MAX),
+            Some(Kind::Flap) => self.start_flapping(&ids, victim),
+            Some(Kind::Lull) => self.pause_writes(),
+            Some(Kind::SlowLink) => self.slow_down_links(&ids, victim),
             Some(Kind::ClockJump) => self.jump_clock(victim),
-            Some(Kind::ClockPace) => self.change_pace(victim),
-            Some(Kind::ClockLeap) => self.leap(victim),
+            Some(Kind::ClockPace) => self.change_clock_drift(victim),
+            Some(Kind::ClockLeap) => self.skew_wall_clock(victim),
             Some(shape) => self.partition(&ids, shape),
         }
     }
 
-    pub(super) fn count(&mut self, kind: Kind) {
+    pub(super) fn count_fault(&mut self, kind: Kind) {
         *self.report.faults.entry(kind).or_default() += 1;
     }
 
     /// Causes trouble for a new leader: its messages are lost, or it soon crashes, or both.
-    pub(super) fn curse(&mut self, id: NodeId) {
+    pub(super) fn attack_new_leader(&mut self, id: NodeId) {
         let (curse, seed) = (self.random.f64(), self.random.u64(..));
-        if !self.chaos || curse >= self.options.curse || !self.may_intervene(seed) {
+        if !self.chaos || curse >= self.options.curse || !self.may_inject_for(seed) {
             return;
         }
         let outer = std::mem::replace(&mut self.random, fastrand::Rng::with_seed(seed));
@@ -125,33 +125,34 @@ impl<W: Workload> Simulation<W> {
             let ids = self.cluster.ids();
             let deaf = ids.iter().copied().filter(|&to| to != id && self.random.u8(..4) > 0);
             let links: Vec<_> = deaf.map(|to| (id, to)).collect();
-            self.cut_for_a_while(&links);
+            self.block_links_briefly(&links);
         }
-        let wait = self.up_to(self.options.delay_max.saturating_add(self.options.sync_max) * 2);
+        let wait =
+            self.random_delay(self.options.delay_max.saturating_add(self.options.sync_max) * 2);
         let life = self.cluster.members[&id].lives;
-        self.later(wait, Happening::Crash(id, life));
+        self.schedule(wait, SimEvent::Crash(id, life));
         self.random = outer;
     }
 
     /// Pauses a node. The longest pause is 2, 4, 8 or 20 election timeouts with equal chance, so
     /// short pauses are common.
     pub(super) fn pause(&mut self, id: NodeId) {
-        if !self.runs(id) {
+        if !self.is_running(id) {
             return;
         }
         let at_most = [2, 4, 8, PAUSE_MAX][self.random.usize(..4)];
-        let wait = self.timeout() + self.up_to(self.timeout() * (at_most - 1));
+        let wait = self.timeout() + self.random_delay(self.timeout() * (at_most - 1));
         self.report.pauses += 1;
-        self.count(Kind::Pause);
-        self.note(|| format!("{id} pauses"));
+        self.count_fault(Kind::Pause);
+        self.trace(|| format!("{id} pauses"));
         self.paused.insert(id);
-        self.later(wait, Happening::Resume(id));
+        self.schedule(wait, SimEvent::Resume(id));
     }
 
     /// Resumes a paused node. By chance it processes first its expired timer, or the messages that
     /// have arrived meanwhile.
     pub(super) fn resume(&mut self, id: NodeId) {
-        self.note(|| format!("{id} goes on"));
+        self.trace(|| format!("{id} goes on"));
         if !self.paused.remove(&id) {
             return;
         }
@@ -160,7 +161,7 @@ impl<W: Workload> Simulation<W> {
         if self.cluster.is_up(id) {
             let overdue = self.cluster.deadline(id) < self.cluster.now;
             if overdue {
-                self.count(Kind::OverdueTimer);
+                self.count_fault(Kind::OverdueTimer);
             }
             if ask {
                 // A read arrives before the node notices how late it is.
@@ -170,22 +171,22 @@ impl<W: Workload> Simulation<W> {
         }
         for what in waiting {
             match what {
-                Happening::Deliver(envelope) if messages_first && self.runs(id) => {
+                SimEvent::Deliver(envelope) if messages_first && self.is_running(id) => {
                     self.deliver(envelope);
                 }
-                what => self.later(Duration::ZERO, what),
+                what => self.schedule(Duration::ZERO, what),
             }
         }
     }
 
     /// Calls the timer of a node far too often, and too early.
-    fn burst_of_timers(&mut self, id: NodeId) {
-        if !self.runs(id) {
+    fn fire_timer_burst(&mut self, id: NodeId) {
+        if !self.is_running(id) {
             return;
         }
-        self.count(Kind::TimerBurst);
+        self.count_fault(Kind::TimerBurst);
         let times = self.random.usize(2..=200);
-        self.note(|| format!("the timer of {id} is called {times} times"));
+        self.trace(|| format!("the timer of {id} is called {times} times"));
         for _ in 0..times {
             self.cluster.step(id, Input::Timer);
         }
@@ -193,25 +194,25 @@ impl<W: Workload> Simulation<W> {
     }
 
     /// Tells most of the other nodes that this node has ended, each after its own delay.
-    pub(super) fn tell_others_of_its_end(&mut self, ended: NodeId) {
+    pub(super) fn broadcast_peer_gone(&mut self, ended: NodeId) {
         for id in self.cluster.ids() {
             if id != ended && self.random.u8(..4) > 0 {
-                let wait = self.up_to(self.timeout() / 4);
-                self.later(wait, Happening::PeerGone(id, ended));
+                let wait = self.random_delay(self.timeout() / 4);
+                self.schedule(wait, SimEvent::PeerGone(id, ended));
             }
         }
     }
 
     /// Crashes all nodes again and again; they restart at once.
-    fn storm(&mut self, ids: &[NodeId]) {
-        self.count(Kind::Storm);
-        self.note(|| "a restart storm".to_owned());
-        let wait = self.timeout() + self.up_to(self.timeout() * 6);
+    fn start_restart_storm(&mut self, ids: &[NodeId]) {
+        self.count_fault(Kind::Storm);
+        self.trace(|| "a restart storm".to_owned());
+        let wait = self.timeout() + self.random_delay(self.timeout() * 6);
         let until = self.cluster.now.after(wait);
         self.trouble.storm_until = self.trouble.storm_until.max(until);
         for &id in ids {
-            let wait = self.up_to(self.timeout());
-            self.later(wait, Happening::Storm(id));
+            let wait = self.random_delay(self.timeout());
+            self.schedule(wait, SimEvent::Storm(id));
         }
     }
 
@@ -221,14 +222,14 @@ impl<W: Workload> Simulation<W> {
             return;
         }
         self.crash(id);
-        let wait = self.up_to(self.timeout() * 3);
-        self.later(wait, Happening::Storm(id));
+        let wait = self.random_delay(self.timeout() * 3);
+        self.schedule(wait, SimEvent::Storm(id));
     }
 
     /// How long a node stays down after a crash.
-    pub(super) fn down_time(&mut self) -> Duration {
+    pub(super) fn random_downtime(&mut self) -> Duration {
         let storm = self.cluster.now < self.trouble.storm_until;
-        self.up_to(if storm { self.timeout() } else { self.timeout() * 4 })
+        self.random_delay(if storm { self.timeout() } else { self.timeout() * 4 })
     }
 
     /// Moves the clock of a node ahead, perhaps several times. With leases only by as much as they
@@ -247,50 +248,50 @@ impl<W: Workload> Simulation<W> {
             }
             most = timeout * ppm / (1_000_000 + ppm) * 9 / 10 / times;
         }
-        self.count(if times == 1 { Kind::ClockJump } else { Kind::ClockBurst });
+        self.count_fault(if times == 1 { Kind::ClockJump } else { Kind::ClockBurst });
         self.trouble.jumped.insert(id, self.cluster.now);
         for _ in 0..times {
-            let by = self.up_to(most);
-            self.note(|| format!("the clock of {id} jumps by {by:?}"));
+            let by = self.random_delay(most);
+            self.trace(|| format!("the clock of {id} jumps by {by:?}"));
             self.cluster.jump_clock(id, by);
         }
     }
 
     /// Sets a wall clock wrong by 40 days for a while, but never two at a time: no rule could
     /// detect that.
-    fn leap(&mut self, id: NodeId) {
+    fn skew_wall_clock(&mut self, id: NodeId) {
         if self.cluster.members.values().all(|member| member.leap.is_zero()) {
-            self.count(Kind::ClockLeap);
-            self.note(|| format!("the wall clock of {id} leaps"));
-            self.set_leap(id, LEAP);
-            let wait = self.up_to(self.timeout() * 20);
-            self.later(wait, Happening::ClockRight(id));
+            self.count_fault(Kind::ClockLeap);
+            self.trace(|| format!("the wall clock of {id} leaps"));
+            self.set_clock_skew(id, LEAP);
+            let wait = self.random_delay(self.timeout() * 20);
+            self.schedule(wait, SimEvent::ClockRight(id));
         }
     }
 
-    pub(super) fn set_leap(&mut self, id: NodeId, leap: Duration) {
+    pub(super) fn set_clock_skew(&mut self, id: NodeId, leap: Duration) {
         if let Some(member) = self.cluster.members.get_mut(&id) {
             member.leap = leap;
         }
     }
 
     /// Changes the pace of a node's clock.
-    fn change_pace(&mut self, id: NodeId) {
-        let drift = self.drift();
+    fn change_clock_drift(&mut self, id: NodeId) {
+        let drift = self.random_drift();
         if self.options.lease_clock_drift_ppm.is_some()
             && let Some(&jumped) = self.trouble.jumped.get(&id)
             && self.cluster.now.since(jumped) < self.timeout() * 4
         {
             return; // Both together would exceed the drift that leases allow.
         }
-        self.count(Kind::ClockPace);
-        self.note(|| format!("the clock of {id} is fast by {drift} ppm from here on"));
+        self.count_fault(Kind::ClockPace);
+        self.trace(|| format!("the clock of {id} is fast by {drift} ppm from here on"));
         self.cluster.set_drift(id, drift);
     }
 
     /// Draws how fast the clock of a node is, in millionths. With leases it stays within their
     /// limit; without them it runs at half to twice the true pace.
-    pub(super) fn drift(&mut self) -> i64 {
+    pub(super) fn random_drift(&mut self) -> i64 {
         let drift = match self.options.lease_clock_drift_ppm {
             Some(most) if self.random.bool() => {
                 if self.random.bool() {
@@ -304,7 +305,7 @@ impl<W: Workload> Simulation<W> {
             None => self.random.i64(-200_000..=200_000),
         };
         if !(-200_000..=250_000).contains(&drift) {
-            self.count(Kind::ClockWrong);
+            self.count_fault(Kind::ClockWrong);
         }
         drift
     }

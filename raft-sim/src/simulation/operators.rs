@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use raft_core::{Entry, Envelope, LogIndex, LogPosition, Membership, NodeId, Payload};
 
-use super::{Happening, Simulation};
+use super::{SimEvent, Simulation};
 use crate::cluster::n;
 use crate::kinds::{Kind, Moment};
 use crate::machine::Workload;
@@ -18,51 +18,56 @@ use crate::transcript;
 pub(super) const NODES_MAX: usize = 8;
 
 impl<W: Workload> Simulation<W> {
-    pub(super) fn operator(&mut self) {
+    pub(super) fn run_operator_action(&mut self) {
         if !self.chaos {
             return;
         }
         let busy = self.options.churn > 0.5;
         let often = if busy { self.timeout() / 2 } else { self.options.operator_interval };
-        let wait = self.up_to(often.min(self.options.operator_interval) * 2);
-        self.later(wait, Happening::Operator);
-        if !self.intervenes() {
+        let wait = self.random_delay(often.min(self.options.operator_interval) * 2);
+        self.schedule(wait, SimEvent::Operator);
+        if !self.may_inject() {
             return;
         }
         if self.random.f64() < self.options.churn {
-            return self.churn();
+            return self.churn_membership();
         }
         if self.random.u8(..64) == 0 {
-            return if self.random.bool() { self.move_all() } else { self.found_beside() };
+            return if self.random.bool() {
+                self.change_all_addresses()
+            } else {
+                self.bootstrap_rival_cluster()
+            };
         }
         match self.random.u8(..8) {
             0 => drop(self.add_node()),
-            1 => self.remove_leftovers(),
-            2..=4 => self.change_members(),
-            5 => self.hand_over(),
+            1 => self.destroy_non_members(),
+            2..=4 => self.request_random_change(),
+            5 => self.transfer_leadership(),
             6 => {
-                if let Some(id) = self.anyone_running() {
-                    self.cut(id);
+                if let Some(id) = self.pick_running_node() {
+                    self.take_snapshot(id);
                 }
             }
-            _ => self.wipe(),
+            _ => self.wipe_or_damage_disk(),
         }
     }
 
-    pub(super) fn anyone_running(&mut self) -> Option<NodeId> {
-        let up: Vec<NodeId> = self.cluster.ids().into_iter().filter(|&id| self.runs(id)).collect();
+    pub(super) fn pick_running_node(&mut self) -> Option<NodeId> {
+        let up: Vec<NodeId> =
+            self.cluster.ids().into_iter().filter(|&id| self.is_running(id)).collect();
         (!up.is_empty()).then(|| up[self.random.usize(..up.len())])
     }
 
-    pub(super) fn cut(&mut self, id: NodeId) {
-        if !self.runs(id) {
+    pub(super) fn take_snapshot(&mut self, id: NodeId) {
+        if !self.is_running(id) {
             return;
         }
         if let Some(snapshot) = self.cluster.cut_snapshot(id) {
             self.report.cuts += 1;
             self.without_snapshot.remove(&id);
-            self.note(|| format!("{id} cuts snapshot {snapshot}"));
-            if !self.strike_at(id, Moment::SnapshotCut) {
+            self.trace(|| format!("{id} cuts snapshot {snapshot}"));
+            if !self.inject_at_fault_point(id, Moment::SnapshotCut) {
                 self.poll_soon(id);
             }
         }
@@ -74,38 +79,38 @@ impl<W: Workload> Simulation<W> {
         }
         let (reuses, which) = (self.random.f64() < self.options.reuse, self.random.usize(..));
         let old = self.retired.iter().nth(which % self.retired.len().max(1)).copied();
-        let id = old.filter(|_| reuses).unwrap_or_else(|| self.next_number());
-        self.add_under(id);
+        let id = old.filter(|_| reuses).unwrap_or_else(|| self.next_node_id());
+        self.add_node_with_id(id);
         Some(id)
     }
 
     /// A node number that was never used before.
-    pub(super) fn next_number(&mut self) -> NodeId {
+    pub(super) fn next_node_id(&mut self) -> NodeId {
         self.next_id += 1;
         n(self.next_id - 1)
     }
 
     /// Starts a new node, perhaps under the number of a removed one.
-    fn add_under(&mut self, id: NodeId) {
+    fn add_node_with_id(&mut self, id: NodeId) {
         if self.retired.remove(&id) {
-            self.count(Kind::NumberReused);
+            self.count_fault(Kind::NumberReused);
             // The process that had the number has ended, so its connections are closed.
             let concerns = |it: &Envelope| it.from == id || it.to == id;
             self.agenda.retain(|happening| match happening {
-                Happening::Deliver(it) | Happening::Late(it, _) => !concerns(it),
+                SimEvent::Deliver(it) | SimEvent::Late(it, _) => !concerns(it),
                 _ => true,
             });
             self.trouble.recorded.retain(|it| !concerns(it));
             self.heard.retain(|(one, other), _| *one != id && *other != id);
         }
-        self.note(|| format!("{id} joins"));
-        let drift = self.drift();
+        self.trace(|| format!("{id} joins"));
+        let drift = self.random_drift();
         self.cluster.add_with_drift(id, drift);
-        self.open_door(id);
+        self.open_endpoint(id);
     }
 
     /// Removes a node and its disk for good.
-    pub(super) fn lose(&mut self, id: NodeId) {
+    pub(super) fn destroy_node(&mut self, id: NodeId) {
         let disk = self.cluster.destroy(id);
         self.report.disks.count_disk(disk);
         self.paused.remove(&id);
@@ -119,30 +124,30 @@ impl<W: Workload> Simulation<W> {
 
     /// Gives a node up that will not come back, and starts another one to replace it, as an
     /// operator would.
-    pub(super) fn give_up(&mut self, id: NodeId) {
-        self.lose(id);
+    pub(super) fn destroy_and_replace(&mut self, id: NodeId) {
+        self.destroy_node(id);
         if self.random.f64() < self.options.reuse {
-            self.add_under(id);
-            self.later(Duration::ZERO, Happening::Replace(id, id));
+            self.add_node_with_id(id);
+            self.schedule(Duration::ZERO, SimEvent::Replace(id, id));
         } else if let Some(new) = self.add_node() {
-            self.later(Duration::ZERO, Happening::Replace(id, new));
+            self.schedule(Duration::ZERO, SimEvent::Replace(id, new));
         }
     }
 
     /// Requests the replacement of `old` by `new`, again and again until it is done.
-    pub(super) fn replace(&mut self, old: NodeId, new: NodeId) {
-        if let Some(leader) = self.leader() {
+    pub(super) fn replace_member(&mut self, old: NodeId, new: NodeId) {
+        if let Some(leader) = self.pick_leader() {
             let now = self.cluster.node(leader).status().membership;
             if old == new {
-                if self.is_back(leader, old, &now) {
+                if self.advance_rejoin(leader, old, &now) {
                     return;
                 }
-                let wait = self.up_to(self.timeout() * 2);
-                return self.later(wait, Happening::Replace(old, new));
+                let wait = self.random_delay(self.timeout() * 2);
+                return self.schedule(wait, SimEvent::Replace(old, new));
             }
             if !now.contains(old) || !self.cluster.members.contains_key(&new) {
                 if now.contains(new) {
-                    self.count(Kind::ReAdded);
+                    self.count_fault(Kind::ReAdded);
                 }
                 return;
             }
@@ -153,20 +158,20 @@ impl<W: Workload> Simulation<W> {
                 without.and_then(|it| it.with_learner(new))
             };
             if let Ok(target) = target {
-                self.ask_for(leader, &target, None);
+                self.request_change(leader, &target, None);
             }
         }
-        let wait = self.up_to(self.timeout() * 2);
-        self.later(wait, Happening::Replace(old, new));
+        let wait = self.random_delay(self.timeout() * 2);
+        self.schedule(wait, SimEvent::Replace(old, new));
     }
 
     /// Takes the next step in replacing the former node with this number by the new one. Returns
     /// true if that is done.
-    fn is_back(&mut self, leader: NodeId, id: NodeId, now: &Membership) -> bool {
+    fn advance_rejoin(&mut self, leader: NodeId, id: NodeId, now: &Membership) -> bool {
         let Some(member) = self.cluster.members.get(&id) else { return true };
         let is_meant = now.directory(id) == member.directory;
         if is_meant && now.is_voter(id) {
-            self.count(Kind::BackUnderItsNumber);
+            self.count_fault(Kind::BackUnderItsNumber);
             return true;
         }
         let now = now.target();
@@ -176,13 +181,13 @@ impl<W: Workload> Simulation<W> {
             (false, false) => now.with_learner(id),
         };
         if let Ok(target) = target {
-            self.ask_for(leader, &target, None);
+            self.request_change(leader, &target, None);
         }
         false
     }
 
     /// Removes nodes for good that are in no configuration any more.
-    fn remove_leftovers(&mut self) {
+    fn destroy_non_members(&mut self) {
         let mut needed: BTreeSet<NodeId> = BTreeSet::new();
         for id in self.cluster.ids() {
             if self.cluster.is_up(id) {
@@ -195,17 +200,17 @@ impl<W: Workload> Simulation<W> {
         }
         for id in self.cluster.ids() {
             if !needed.contains(&id) && self.random.bool() {
-                self.note(|| format!("{id} goes"));
+                self.trace(|| format!("{id} goes"));
                 self.cluster.stop(id);
-                self.lose(id);
+                self.destroy_node(id);
             }
         }
     }
 
     /// Asks a leader, or a node that believes it is one, for a membership change: of one node, or
     /// to any members.
-    pub(super) fn change_members(&mut self) {
-        let Some(leader) = self.leader() else { return };
+    pub(super) fn request_random_change(&mut self) {
+        let Some(leader) = self.pick_leader() else { return };
         let status = self.cluster.node(leader).status();
         let now = status.membership;
         let ids = self.cluster.ids();
@@ -229,70 +234,73 @@ impl<W: Workload> Simulation<W> {
         };
         let Ok(target) = target else { return };
         let expected = self.random.bool().then_some(status.membership_index);
-        self.ask_for(leader, &target, expected);
+        self.request_change(leader, &target, expected);
     }
 
     /// Asks a leader for these members. Returns whether it accepted the change.
-    pub(super) fn ask_for(
+    pub(super) fn request_change(
         &mut self,
         leader: NodeId,
         target: &Membership,
         expected: Option<LogIndex>,
     ) -> bool {
-        let target = &self.named(leader, &self.learners_first(target.clone()));
+        let target = &self.with_directory_ids(leader, &self.demote_unready_voters(target.clone()));
         let taken = self.cluster.change(leader, target, expected);
         self.report.changes_taken += u64::from(taken.is_ok());
-        self.note(|| {
-            format!("{leader} is asked for the members {target}: {}", transcript::taken(&taken))
+        self.trace(|| {
+            format!(
+                "{leader} is asked for the members {target}: {}",
+                transcript::format_result(&taken)
+            )
         });
         if taken.is_ok() {
-            self.introduce(leader, target);
-            self.check_change_rests_on_the_living(leader, target);
+            self.set_member_addresses(leader, target);
+            self.check_change_has_live_quorum(leader, target);
         }
         self.poll_soon(leader);
         taken.is_ok()
     }
 
-    pub(super) fn hand_over(&mut self) {
-        let Some(leader) = self.leader() else { return };
+    pub(super) fn transfer_leadership(&mut self) {
+        let Some(leader) = self.pick_leader() else { return };
         let ids = self.cluster.ids();
         let to = self.random.bool().then(|| ids[self.random.usize(..ids.len())]);
         let taken = self.cluster.transfer(leader, to);
         self.report.transfers += u64::from(taken.is_ok());
-        self.note(|| format!("{leader} is to hand over: {}", transcript::taken(&taken)));
+        self.trace(|| format!("{leader} is to hand over: {}", transcript::format_result(&taken)));
         self.poll_soon(leader);
         // The old leader may not receive the messages of the next moments.
         if taken.is_ok() && self.random.f64() < self.options.curse {
-            let wait = self.up_to(self.options.delay_max * 4);
-            self.later(wait, Happening::Deafen(leader));
+            let wait = self.random_delay(self.options.delay_max * 4);
+            self.schedule(wait, SimEvent::Deafen(leader));
         }
     }
 
     /// Loses a disk with all its data, or damages it.
-    pub(super) fn wipe(&mut self) {
+    pub(super) fn wipe_or_damage_disk(&mut self) {
         match self.random.u8(..5) {
             0 | 1 => {}
-            2 => return self.rot(),
-            _ => return self.meddle(),
+            2 => return self.inject_bit_rot(),
+            _ => return self.inject_file_fault(),
         }
-        let Some(victim) = self.who_may_lose_its_disk() else { return };
-        self.note(|| format!("{victim} is lost with its disk"));
+        let Some(victim) = self.pick_disk_victim() else { return };
+        self.trace(|| format!("{victim} is lost with its disk"));
         self.report.disks.disks_lost += 1;
         if self.cluster.is_up(victim) {
             self.cluster.stop(victim);
         }
-        self.give_up(victim);
+        self.destroy_and_replace(victim);
     }
 
     /// Chooses a node whose disk may be damaged. This happens to one node at a time, and only if
     /// others have all its committed entries: no protocol could survive more.
-    pub(super) fn who_may_lose_its_disk(&mut self) -> Option<NodeId> {
-        if self.any_disk_wanting() {
+    pub(super) fn pick_disk_victim(&mut self) -> Option<NodeId> {
+        if self.has_unrepaired_data_loss() {
             return None;
         }
         let ids = self.cluster.ids();
         let victim = *ids.get(self.random.usize(..ids.len().max(1)))?;
-        if self.open_configurations().iter().any(|open| open.voters().len() < 3) {
+        if self.possible_configurations().iter().any(|open| open.voters().len() < 3) {
             return None;
         }
         // Every committed entry must be on at least two other disks.
@@ -307,7 +315,7 @@ impl<W: Workload> Simulation<W> {
 
     /// Whether some disk lacks entries that its node may have acknowledged, or some member is lost
     /// for good.
-    pub(super) fn any_disk_wanting(&self) -> bool {
+    pub(super) fn has_unrepaired_data_loss(&self) -> bool {
         let members = &self.cluster.members;
         let wanting = |disk: &Store| {
             let durable = disk.durable();
@@ -315,14 +323,14 @@ impl<W: Workload> Simulation<W> {
         };
         members.values().any(|member| wanting(&member.disk))
             || self
-                .open_configurations()
+                .possible_configurations()
                 .iter()
                 .any(|open| open.nodes().any(|id| self.cluster.disk_of(open, id).is_none()))
     }
 
     /// The last committed configuration, and all later ones in any log, which may still be
     /// committed.
-    pub(super) fn open_configurations(&self) -> Vec<Membership> {
+    pub(super) fn possible_configurations(&self) -> Vec<Membership> {
         let committed = &self.cluster.checker.committed;
         let of = |entry: &Entry| match &entry.payload {
             Payload::Membership(membership) => Some((entry.index, membership.clone())),

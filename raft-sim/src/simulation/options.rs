@@ -8,7 +8,7 @@ use raft_wal::SEGMENT_BYTES_MIN;
 
 use super::clients::ClientOptions;
 use super::faults::FAULTS;
-use crate::digest::seed_of;
+use crate::digest::combine_seeds;
 use crate::kinds::{Kind, Moment};
 use crate::storage::shipping::Store;
 
@@ -102,10 +102,10 @@ impl Options {
     /// Draws the options of this seed.
     #[must_use]
     pub fn of_seed(seed: u64) -> Self {
-        Self::draw(&mut fastrand::Rng::with_seed(seed))
+        Self::random(&mut fastrand::Rng::with_seed(seed))
     }
 
-    pub(super) fn draw(random: &mut fastrand::Rng) -> Self {
+    pub(super) fn random(random: &mut fastrand::Rng) -> Self {
         let sometimes = |random: &mut fastrand::Rng, value: f64| {
             if random.bool() { random.f64() * value } else { 0.0 }
         };
@@ -164,7 +164,7 @@ impl Options {
             reuse: sometimes(random, 1.0),
             bandwidth: [None, None, Some(50_000), Some(200_000)][random.usize(..4)],
             wrong_clocks: random.bool(),
-            clients: ClientOptions::draw(random),
+            clients: ClientOptions::random(random),
         };
         if drawn.clients.flood {
             // With the smallest chunks a snapshot of a fast-growing state would be out of date
@@ -172,14 +172,14 @@ impl Options {
             drawn.snapshot_chunk_bytes_max = drawn.snapshot_chunk_bytes_max.max(400);
         }
         match random.u8(..8) {
-            0 | 1 => drawn.in_peace_with_operators(random),
-            2 => drawn.in_peace_with_clients(random),
+            0 | 1 => drawn.churn_heavy_profile(random),
+            2 => drawn.client_heavy_profile(random),
             _ => drawn,
         }
     }
 
     /// Makes faults rare, so that clients get many answers that must fit together.
-    fn in_peace_with_clients(self, random: &mut fastrand::Rng) -> Self {
+    fn client_heavy_profile(self, random: &mut fastrand::Rng) -> Self {
         let timeout = self.election_timeout;
         Self {
             loss: self.loss.min(0.02),
@@ -195,13 +195,13 @@ impl Options {
             strike: 0.3 * random.f64(),
             waiting_reads_max: 100_000,
             client_interval: Duration::from_millis(2),
-            clients: self.clients.patient(),
+            clients: self.clients.without_overload(),
             ..self
         }
     }
 
     /// Makes faults rare, so that operators get far; the remaining faults come at bad moments.
-    fn in_peace_with_operators(self, random: &mut fastrand::Rng) -> Self {
+    fn churn_heavy_profile(self, random: &mut fastrand::Rng) -> Self {
         Self {
             churn: 0.9,
             operator_interval: self.election_timeout / 2,
@@ -220,10 +220,10 @@ impl Options {
     }
 
     /// Creates the disks of nodes that have never run.
-    pub(super) fn disk(&self, seed: u64) -> impl Fn(NodeId, Membership) -> Store + 'static {
+    pub(super) fn disk_factory(&self, seed: u64) -> impl Fn(NodeId, Membership) -> Store + 'static {
         let (segment_bytes, short_io) = (self.segment_bytes, self.short_io);
         move |id, membership| {
-            let seed = seed_of(seed_of(seed, id.get()), 0xD15C);
+            let seed = combine_seeds(combine_seeds(seed, id.get()), 0xD15C);
             let store = Store::empty(id, seed, membership, segment_bytes);
             if short_io {
                 store.sim.shorten_reads();
@@ -233,10 +233,10 @@ impl Options {
         }
     }
 
-    pub(super) fn config(&self, seed: u64) -> impl Fn(NodeId, u64) -> Config + 'static {
+    pub(super) fn config_factory(&self, seed: u64) -> impl Fn(NodeId, u64) -> Config + 'static {
         let options = self.clone();
         move |id, life| {
-            let seed = seed_of(seed_of(seed, id.get()), life);
+            let seed = combine_seeds(combine_seeds(seed, id.get()), life);
             let append_bytes_max = options.append_bytes_max;
             let longer = options.uneven_timeouts && id.get() % 2 == 0;
             let election_timeout = options.election_timeout * if longer { 2 } else { 1 };
@@ -315,7 +315,7 @@ impl fmt::Display for Options {
             f,
             "clients: {}{}, each every {:?}, waits {patience:?}, asks up to {tries} times; machines \
              take up to {apply_max:?}",
-            self.clients.all(),
+            self.clients.total_clients(),
             yes(*flood, " (a flood)"),
             self.client_interval,
         )?;

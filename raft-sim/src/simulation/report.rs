@@ -153,8 +153,8 @@ impl Report {
     pub fn add(&mut self, other: &Self) {
         self.add_counters(other);
         self.disks.add_counters(&other.disks);
-        kinds::add(&mut self.faults, &other.faults);
-        kinds::add(&mut self.moments, &other.moments);
+        kinds::merge_counts(&mut self.faults, &other.faults);
+        kinds::merge_counts(&mut self.moments, &other.moments);
         self.simulated += other.simulated;
         // A sum does not depend on the order in which threads finish.
         self.digest = self.digest.wrapping_add(other.digest);
@@ -361,7 +361,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_name_has_its_own_explanation() {
+    fn counter_names_line_up_with_descriptions() {
         let sections = Report::sections();
         assert_eq!(sections[1].counts[0].0, "operations", "where those of clients begin");
         let about: Vec<_> = sections.into_iter().flat_map(|section| section.counts).collect();

@@ -13,7 +13,7 @@ use raft_core::{
 use super::Moment;
 use super::clients::{FORWARD_MAX, RETRY_MAX};
 use super::traffic::{Answer, Caller, ClientRequest, Refusal, Traffic};
-use super::{Happening, Simulation};
+use super::{SimEvent, Simulation};
 use crate::history::{Freshness, Request};
 use crate::machine::{StateMachine, Workload};
 
@@ -46,7 +46,7 @@ impl Service {
 
     /// Removes the proposals that these entries decide, and returns the answers for those that
     /// other entries have replaced.
-    fn take_committed(&mut self, entries: &[Entry]) -> Vec<(Caller, Answer)> {
+    fn on_committed(&mut self, entries: &[Entry]) -> Vec<(Caller, Answer)> {
         let (Some(first), Some(last)) = (entries.first(), entries.last()) else {
             return Vec::new();
         };
@@ -71,7 +71,7 @@ impl Service {
 
     /// Removes the proposals of an outcome, and returns their answers, unless the commit itself
     /// decides them.
-    fn settle(&mut self, outcome: &ProposalOutcome) -> Vec<(Caller, Answer)> {
+    fn resolve_proposals(&mut self, outcome: &ProposalOutcome) -> Vec<(Caller, Answer)> {
         let ProposalOutcome { first, last, fate } = outcome;
         let answer = match fate {
             Fate::Committed => return Vec::new(), // Answered when the entries are applied.
@@ -96,52 +96,53 @@ impl<W: Workload> Simulation<W> {
     }
 
     /// Handles a message between clients and nodes, or the turn of a client.
-    pub(super) fn arrive(&mut self, traffic: Traffic) {
-        if let Some(to) = traffic.to().filter(|to| self.paused.contains(to)) {
+    pub(super) fn on_traffic(&mut self, traffic: Traffic) {
+        if let Some(to) = traffic.destination().filter(|to| self.paused.contains(to)) {
             let held = self.trouble.held.entry(to).or_default();
-            return held.push(Happening::Traffic(traffic)); // Until the node continues.
+            return held.push(SimEvent::Traffic(traffic)); // Until the node continues.
         }
         match traffic {
             Traffic::Tick(client) => {
-                self.next_tick(client);
-                self.step(client);
+                self.schedule_client_tick(client);
+                self.step_client(client);
             }
-            Traffic::Step(client) => self.step(client),
-            Traffic::Request(to, asked) => self.take(to, asked),
+            Traffic::Step(client) => self.step_client(client),
+            Traffic::Request(to, asked) => self.enqueue_request(to, asked),
             Traffic::Forward(from, to, asked) => {
-                if self.is_cut(from, to) || !self.cluster.is_up(to) {
-                    return self.lose_traffic(&Traffic::Forward(from, to, asked));
+                if self.is_partitioned(from, to) || !self.cluster.is_up(to) {
+                    return self.drop_traffic(&Traffic::Forward(from, to, asked));
                 }
-                self.take(to, asked);
+                self.enqueue_request(to, asked);
             }
             Traffic::Serve(id, life) => {
-                if self.cluster.members.get(&id).is_some_and(|it| it.lives == life) && self.runs(id)
+                if self.cluster.members.get(&id).is_some_and(|it| it.lives == life)
+                    && self.is_running(id)
                 {
-                    self.serve(id);
+                    self.serve_requests(id);
                 }
             }
             Traffic::Relay(from, to, life, caller, answer) => {
                 let same_life = self.cluster.members.get(&to).is_some_and(|it| it.lives == life);
-                if self.is_cut(from, to) || !self.cluster.is_up(to) || !same_life {
-                    return self.lose_traffic(&Traffic::Relay(from, to, life, caller, answer));
+                if self.is_partitioned(from, to) || !self.cluster.is_up(to) || !same_life {
+                    return self.drop_traffic(&Traffic::Relay(from, to, life, caller, answer));
                 }
-                self.carry(Traffic::Answer(caller, answer));
+                self.send_traffic(Traffic::Answer(caller, answer));
             }
-            Traffic::Answer(caller, answer) => self.hear(caller, answer),
+            Traffic::Answer(caller, answer) => self.on_client_response(caller, answer),
         }
     }
 
-    fn lose_traffic(&mut self, traffic: &Traffic) {
+    fn drop_traffic(&mut self, traffic: &Traffic) {
         self.report.lost += 1;
-        self.note_often(&6_u8, || format!("lost: {traffic}"));
+        self.trace_frequent(&6_u8, || format!("lost: {traffic}"));
     }
 
     /// Passes a request to a node, which processes it at once or lets more queue up.
-    fn take(&mut self, to: NodeId, asked: ClientRequest) {
+    fn enqueue_request(&mut self, to: NodeId, asked: ClientRequest) {
         if !self.cluster.is_up(to) {
-            return self.answer(to, asked.caller, Answer::Refused(Refusal::Unreachable));
+            return self.respond(to, asked.caller, Answer::Refused(Refusal::Unreachable));
         }
-        self.note_often(&(7_u8, to, &asked), || format!("{to} gets {}", asked.caller));
+        self.trace_frequent(&(7_u8, to, &asked), || format!("{to} gets {}", asked.caller));
         let service = self.service(to);
         service.inbox.push_back(asked);
         if service.inbox.len() > 1 {
@@ -149,14 +150,14 @@ impl<W: Workload> Simulation<W> {
         }
         let life = service.life;
         if self.random.f64() >= self.options.lazy_poll {
-            return self.serve(to);
+            return self.serve_requests(to);
         }
-        let wait = self.up_to(Duration::from_millis(2));
-        self.later(wait, Happening::Traffic(Traffic::Serve(to, life)));
+        let wait = self.random_delay(Duration::from_millis(2));
+        self.schedule(wait, SimEvent::Traffic(Traffic::Serve(to, life)));
     }
 
     /// Lets a node process all its requests.
-    fn serve(&mut self, id: NodeId) {
+    fn serve_requests(&mut self, id: NodeId) {
         let asked = std::mem::take(&mut self.service(id).inbox);
         let mut together = Vec::new();
         for ClientRequest { caller, request } in asked {
@@ -166,7 +167,7 @@ impl<W: Workload> Simulation<W> {
             }
             match request {
                 Request::Write { command, .. } => together.push((caller, command)),
-                Request::Read { query, how } => self.read(id, caller, query, how),
+                Request::Read { query, how } => self.start_read(id, caller, query, how),
             }
         }
         while !together.is_empty() {
@@ -181,10 +182,10 @@ impl<W: Workload> Simulation<W> {
         let refusal = match self.cluster.propose(id, commands) {
             Ok(proposed) => {
                 self.report.proposals += 1;
-                self.check_uncommitted(id, proposed.first.index);
+                self.check_uncommitted_limit(id, proposed.first.index);
                 for (index, (caller, _)) in (proposed.first.index.0..).zip(together) {
                     let position = LogPosition::new(proposed.first.term, LogIndex(index));
-                    self.register(id, position, caller);
+                    self.track_proposal(id, position, caller);
                 }
                 return;
             }
@@ -202,26 +203,30 @@ impl<W: Workload> Simulation<W> {
                     self.report.forwarded += 1;
                     caller.via = Some((id, self.cluster.members[&id].lives));
                     let request = Request::Write { command, repeatable: true };
-                    self.carry(Traffic::Forward(id, leader, ClientRequest { caller, request }));
+                    self.send_traffic(Traffic::Forward(
+                        id,
+                        leader,
+                        ClientRequest { caller, request },
+                    ));
                 }
                 _ => {
                     let why = if busy { Refusal::Busy } else { Refusal::NotLeader };
-                    self.answer(id, caller, Answer::Refused(why));
+                    self.respond(id, caller, Answer::Refused(why));
                 }
             }
         }
     }
 
-    fn register(&mut self, id: NodeId, position: LogPosition, caller: Caller) {
-        self.note_often(&(8_u8, id, position), || format!("{id} takes {caller} as {position}"));
-        self.history.propose(position, caller.operation);
+    fn track_proposal(&mut self, id: NodeId, position: LogPosition, caller: Caller) {
+        self.trace_frequent(&(8_u8, id, position), || format!("{id} takes {caller} as {position}"));
+        self.history.record_proposal(position, caller.operation);
         let age = self.cluster.now.since(caller.began);
         assert!(age <= RETRY_MAX, "{caller} is proposed too late");
         self.service(id).proposals.insert(position, caller);
     }
 
     /// Checks backpressure: an overloaded leader must refuse proposals instead of collecting them.
-    fn check_uncommitted(&self, id: NodeId, first: LogIndex) {
+    fn check_uncommitted_limit(&self, id: NodeId, first: LogIndex) {
         let node = self.cluster.node(id);
         let status = node.status();
         let open = (status.commit.0 + 1..=status.last.index.0).map(LogIndex);
@@ -231,7 +236,7 @@ impl<W: Workload> Simulation<W> {
         assert!(alone || bytes <= max, "{id} took more than it may: {bytes} bytes");
     }
 
-    fn read(&mut self, id: NodeId, caller: Caller, query: Bytes, how: Freshness) {
+    fn start_read(&mut self, id: NodeId, caller: Caller, query: Bytes, how: Freshness) {
         let consistency = match how {
             Freshness::Linearizable => Consistency::Linearizable,
             Freshness::Lease => Consistency::Lease,
@@ -245,42 +250,42 @@ impl<W: Workload> Simulation<W> {
                 if how == Freshness::Linearizable
                     && self.cluster.node(id).role().0 == RoleKind::Leader
                 {
-                    self.strike_at(id, Moment::ReadRoundOpen);
+                    self.inject_at_fault_point(id, Moment::ReadRoundOpen);
                 }
             }
-            Err(why) => self.answer(id, caller, Answer::Refused(read_refusal(why))),
+            Err(why) => self.respond(id, caller, Answer::Refused(read_refusal(why))),
         }
     }
 
     fn answer_read(&mut self, id: NodeId, caller: Caller, query: &Bytes) {
         let replica = self.cluster.replica(id);
         let (position, response) = (replica.applied(), replica.machine().query(query));
-        self.answer(id, caller, Answer::Done { position, response });
+        self.respond(id, caller, Answer::Done { position, response });
     }
 
     /// Sends an answer back on the path of the request.
-    fn answer(&mut self, id: NodeId, caller: Caller, answer: Answer) {
+    fn respond(&mut self, id: NodeId, caller: Caller, answer: Answer) {
         match caller.via {
-            Some((via, life)) => self.carry(Traffic::Relay(id, via, life, caller, answer)),
-            None => self.carry(Traffic::Answer(caller, answer)),
+            Some((via, life)) => self.send_traffic(Traffic::Relay(id, via, life, caller, answer)),
+            None => self.send_traffic(Traffic::Answer(caller, answer)),
         }
     }
 
     /// Answers requests with the outcomes of a poll.
-    pub(super) fn settle(
+    pub(super) fn resolve_requests(
         &mut self,
         id: NodeId,
         proposals: &[ProposalOutcome],
         committed: &[Entry],
         reads: Vec<ReadOutcome>,
     ) {
-        self.watch_disk(id);
+        self.track_pending_writes(id);
         let mut answers = Vec::new();
         let service = self.service(id);
         for outcome in proposals {
-            answers.extend(service.settle(outcome));
+            answers.extend(service.resolve_proposals(outcome));
         }
-        answers.extend(service.take_committed(committed));
+        answers.extend(service.on_committed(committed));
         for ReadOutcome { id: read, index } in reads {
             // Some reads come from the simulation, not from a client.
             let Some((caller, query)) = self.service(id).reads.remove(&read) else { continue };
@@ -295,7 +300,7 @@ impl<W: Workload> Simulation<W> {
             }
         }
         for (caller, answer) in answers {
-            self.answer(id, caller, answer);
+            self.respond(id, caller, answer);
         }
         let (count, bytes) = self.cluster.replica(id).queued();
         let within = bytes <= self.options.unapplied_bytes_max || count == 1;
@@ -312,7 +317,7 @@ impl<W: Workload> Simulation<W> {
                 && let Some((position, caller)) = service.committed.pop_front()
             {
                 let response = one.response;
-                self.answer(id, caller, Answer::Done { position, response });
+                self.respond(id, caller, Answer::Done { position, response });
             }
         }
         let now_at = self.cluster.replica(id).applied().index;
@@ -327,7 +332,7 @@ impl<W: Workload> Simulation<W> {
     }
 
     /// Describes the requests that still wait at the first of these nodes that has any.
-    pub(super) fn somebody_waits(&mut self, ids: &[NodeId]) -> Option<String> {
+    pub(super) fn describe_pending(&mut self, ids: &[NodeId]) -> Option<String> {
         ids.iter().find_map(|&id| {
             let service = self.service(id);
             (!service.is_idle()).then(|| format!("{id}: {service:?}"))

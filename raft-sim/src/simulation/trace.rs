@@ -29,43 +29,43 @@ impl Trace {
     }
 
     /// Sets the current event. It gets a line of its own only if the run fails in it.
-    pub(super) fn begin(&mut self, now: Instant, what: impl FnOnce() -> String) {
+    pub(super) fn begin_event(&mut self, now: Instant, what: impl FnOnce() -> String) {
         if self.listener.is_some() {
             self.present = Some((now, what()));
         }
     }
 
     /// Records a rare event: its line is part of the digest.
-    pub(super) fn note(&mut self, now: Instant, line: impl FnOnce() -> String) {
+    pub(super) fn record(&mut self, now: Instant, line: impl FnOnce() -> String) {
         let line = line();
         self.digest.write(line.as_bytes());
         self.digest.write_u64(now.as_nanos());
-        self.tell(now, &line);
+        self.emit_line(now, &line);
     }
 
     /// Records a common event: its data goes into the digest, and it gets a line only if there is a
     /// listener.
-    pub(super) fn note_often<T: Hash, L: Display>(
+    pub(super) fn record_frequent<T: Hash, L: Display>(
         &mut self,
         now: Instant,
         what: &T,
         line: impl FnOnce() -> L,
     ) {
-        self.take_in(what);
+        self.add_to_digest(what);
         self.digest.write_u64(now.as_nanos());
         if self.listener.is_some() {
-            self.tell(now, &line());
+            self.emit_line(now, &line());
         }
     }
 
     /// Adds data to the digest, without a line.
-    pub(super) fn take_in<T: Hash>(&mut self, what: &T) {
+    pub(super) fn add_to_digest<T: Hash>(&mut self, what: &T) {
         what.hash(&mut self.digest);
     }
 
     /// Records an expired timer. Several in a row share a line.
-    pub(super) fn note_timer(&mut self, now: Instant, id: NodeId) {
-        self.take_in(&id);
+    pub(super) fn record_timer(&mut self, now: Instant, id: NodeId) {
+        self.add_to_digest(&id);
         self.digest.write_u64(now.as_nanos());
         if self.listener.is_none() {
             return;
@@ -77,18 +77,18 @@ impl Trace {
         }
     }
 
-    fn tell_timers(&mut self) {
+    fn flush_timers(&mut self) {
         let Some((since, timers)) = self.timers.take() else { return };
         let times = |&(id, count): &(NodeId, u64)| match count {
             1 => format!("{id} timer"),
             _ => format!("{id} timer x{count}"),
         };
         let parts: Vec<String> = timers.iter().map(times).collect();
-        self.tell(since, &parts.join(", "));
+        self.emit_line(since, &parts.join(", "));
     }
 
-    fn tell(&mut self, now: Instant, line: &dyn Display) {
-        self.tell_timers();
+    fn emit_line(&mut self, now: Instant, line: &dyn Display) {
+        self.flush_timers();
         if let Some(listener) = &mut self.listener {
             listener(format!("{:>10.3} ms  {line}", now.as_nanos() as f64 / 1e6));
         }
@@ -102,11 +102,11 @@ impl Trace {
 impl Drop for Trace {
     fn drop(&mut self) {
         let last_words = || {
-            self.tell_timers();
+            self.flush_timers();
             if std::thread::panicking()
                 && let Some((now, what)) = self.present.take()
             {
-                self.tell(now, &format_args!("BROKEN while {what}"));
+                self.emit_line(now, &format_args!("BROKEN while {what}"));
             }
         };
         // A panic of the listener during a panic would abort the process.
@@ -124,18 +124,18 @@ mod tests {
     use crate::cluster::n;
 
     #[test]
-    fn timers_in_a_row_share_a_line_and_the_last_line_says_what_broke() {
+    fn trace_merges_timers_and_ends_with_failed_event() {
         let lines = Rc::new(RefCell::new(Vec::new()));
         let told = Rc::clone(&lines);
         let tell = move |line: String| told.borrow_mut().push(line.trim().to_owned());
         let mut trace = Trace::new(Some(Box::new(tell)));
         let now = Instant::default();
         for id in [1, 2, 1, 1] {
-            trace.note_timer(now, n(id));
+            trace.record_timer(now, n(id));
         }
-        trace.note(now, || "n1 crashes".to_owned());
-        trace.note_timer(now, n(3));
-        trace.begin(now, || "n2 applies up to 7".to_owned());
+        trace.record(now, || "n1 crashes".to_owned());
+        trace.record_timer(now, n(3));
+        trace.begin_event(now, || "n2 applies up to 7".to_owned());
         let broken = quietly(move || {
             let _dropped = trace;
             panic!("it broke")

@@ -78,7 +78,7 @@ pub(super) enum Traffic {
 
 impl Traffic {
     /// The receiving node, if there is one.
-    pub(super) const fn to(&self) -> Option<NodeId> {
+    pub(super) const fn destination(&self) -> Option<NodeId> {
         match self {
             Self::Request(to, _) | Self::Forward(_, to, _) => Some(*to),
             Self::Serve(id, _) | Self::Relay(_, id, ..) => Some(*id),
@@ -94,17 +94,17 @@ impl fmt::Display for Caller {
 }
 
 impl ClientRequest {
-    pub(super) fn told(&self, workload: &impl Workload) -> String {
-        format!("{} {}", self.caller, self.request.told(workload))
+    pub(super) fn describe(&self, workload: &impl Workload) -> String {
+        format!("{} {}", self.caller, self.request.describe(workload))
     }
 }
 
 impl Answer {
     /// Describes the answer to this request.
-    pub(super) fn told(&self, request: &Request, workload: &impl Workload) -> String {
+    pub(super) fn describe(&self, request: &Request, workload: &impl Workload) -> String {
         match self {
             Self::Done { position, response } => {
-                format!("{} as of {position}", workload.describe(request.answer(response)))
+                format!("{} as of {position}", workload.describe(request.wrap_response(response)))
             }
             Self::Refused(why) => format!("a refusal: {why}"),
             Self::Unknown => "that nobody knows".to_owned(),

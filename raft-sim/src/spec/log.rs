@@ -10,7 +10,7 @@ pub(super) struct Log(Vec<Term>);
 
 impl Log {
     /// The position at `index`, if the log goes that far; `0@0` is in every log.
-    pub(super) fn at(&self, index: LogIndex) -> Option<LogPosition> {
+    pub(super) fn position_at(&self, index: LogIndex) -> Option<LogPosition> {
         let Some(slot) = index.0.checked_sub(1) else { return Some(LogPosition::ZERO) };
         let term = usize::try_from(slot).ok().and_then(|slot| self.0.get(slot));
         term.map(|&term| LogPosition::new(term, index))
@@ -18,37 +18,37 @@ impl Log {
 
     pub(super) fn last(&self) -> LogPosition {
         let index = LogIndex(self.0.len() as u64);
-        self.at(index).expect("a log goes to its end")
+        self.position_at(index).expect("a log goes to its end")
     }
 
     pub(super) fn contains(&self, position: LogPosition) -> bool {
-        self.at(position.index) == Some(position)
+        self.position_at(position.index) == Some(position)
     }
 
     /// Whether both logs are equal up to `index`, and have that index.
-    pub(super) fn agrees(&self, other: &Self, index: LogIndex) -> bool {
-        let position = self.at(index);
-        position.is_some() && position == other.at(index)
+    pub(super) fn matches_up_to(&self, other: &Self, index: LogIndex) -> bool {
+        let position = self.position_at(index);
+        position.is_some() && position == other.position_at(index)
     }
 
     /// Puts an entry at its index, and removes all later ones.
-    pub(super) fn put(&mut self, position: LogPosition) {
-        self.cut(position.index.prev());
+    pub(super) fn overwrite_from(&mut self, position: LogPosition) {
+        self.truncate_after(position.index.prev());
         assert_eq!(self.last().index.next(), position.index, "a log has no gap");
         self.0.push(position.term);
     }
 
     /// Keeps the entries up to `index`.
-    pub(super) fn cut(&mut self, index: LogIndex) {
+    pub(super) fn truncate_after(&mut self, index: LogIndex) {
         self.0.truncate(usize::try_from(index.0).expect("a small log"));
     }
 
     /// The existing positions from `first` to `last`.
-    pub(super) fn between(
+    pub(super) fn positions_between(
         &self,
         first: LogIndex,
         last: LogIndex,
     ) -> impl Iterator<Item = LogPosition> {
-        (first.0..=last.0).map_while(|index| self.at(LogIndex(index)))
+        (first.0..=last.0).map_while(|index| self.position_at(LogIndex(index)))
     }
 }

@@ -5,7 +5,7 @@ use raft_core::{
     AppendOutcome, BallotKind, Entry, Envelope, HardState, LogIndex, LogPosition, Message,
 };
 
-use super::{Explained, Spec, Unexplained, require};
+use super::{Spec, SpecResult, Violation, require};
 use crate::storage::durable::Durable;
 
 impl Spec {
@@ -14,12 +14,12 @@ impl Spec {
     /// # Panics
     /// If it says what is not so.
     pub fn send(&mut self, envelope: &Envelope, disk: &Durable) {
-        if let Err(Unexplained { action, broken }) = self.check(envelope, disk) {
+        if let Err(Violation { action, broken }) = self.check_message(envelope, disk) {
             panic!("not a true message: {envelope}\n{action}: {broken}\n{:?}", self.servers);
         }
     }
 
-    fn check(&mut self, envelope: &Envelope, disk: &Durable) -> Explained {
+    fn check_message(&mut self, envelope: &Envelope, disk: &Durable) -> SpecResult {
         let (id, to) = (envelope.from, envelope.to);
         let server = self.server(id);
         let (term, voted_for) = (server.current_term, server.voted_for);
@@ -35,7 +35,7 @@ impl Spec {
                 require(!binds || voted_for == Some(id), "RequestVote", "it votes for another")?;
                 require(consent, "RequestVote", "without the leader's consent")?;
                 require(server.announced.contains(last), "RequestVote", "not where its log ended")?;
-                server.ask(*ballot);
+                server.start_ballot(*ballot);
                 Ok(())
             }
             Message::RequestVoteReply { ballot, granted } => {
@@ -52,8 +52,8 @@ impl Spec {
             } => self.check_acknowledgement(envelope, *durable, *received, disk),
             Message::InstallSnapshot { snapshot } => {
                 let base = &snapshot.base;
-                require(self.leads(envelope), "InstallSnapshot", "it did not lead")?;
-                self.check_contents(base.position)?;
+                require(self.is_from_leader(envelope), "InstallSnapshot", "it did not lead")?;
+                self.check_snapshot_committed(base.position)?;
                 let brought = self.configurations.iter().filter(|(at, _)| {
                     at.index <= base.position.index && self.committed.contains(**at)
                 });
@@ -64,14 +64,14 @@ impl Spec {
                 require(latest, "InstallSnapshot", "not the members as of its end")
             }
             Message::SnapshotChunk { snapshot, bytes: Some(_), .. } => {
-                self.check_contents(snapshot.position)
+                self.check_snapshot_committed(snapshot.position)
             }
             Message::ReadIndexReply { index: Some(index), .. } => {
                 let leader = self.elections.get(&term).filter(|it| it.leader == id);
                 let committed = leader.is_some_and(|leader| *index <= leader.commit_index);
                 require(committed, "ReadIndexReply", "not committed by this leader")
             }
-            Message::TimeoutNow => self.check_consent(envelope),
+            Message::TimeoutNow => self.check_timeout_now(envelope),
             Message::AppendEntriesReply { outcome: AppendOutcome::Refused { .. }, .. }
             | Message::SnapshotChunk { bytes: None, .. }
             | Message::ReadIndexReply { index: None, .. }
@@ -80,12 +80,12 @@ impl Spec {
         }
     }
 
-    fn leads(&self, envelope: &Envelope) -> bool {
+    fn is_from_leader(&self, envelope: &Envelope) -> bool {
         let leader = self.elections.get(&envelope.term).map(|election| election.leader);
         leader == Some(envelope.from)
     }
 
-    fn check_contents(&self, position: LogPosition) -> Explained {
+    fn check_snapshot_committed(&self, position: LogPosition) -> SpecResult {
         let committed = self.committed.contains(position);
         require(committed, "SendSnapshot", "of what is not committed")
     }
@@ -97,9 +97,9 @@ impl Spec {
         prev: LogPosition,
         entries: &[Entry],
         commit: LogIndex,
-    ) -> Explained {
+    ) -> SpecResult {
         let refuse = |holds, why| require(holds, "SendAppendEntries", why);
-        refuse(self.leads(envelope), "it did not lead")?;
+        refuse(self.is_from_leader(envelope), "it did not lead")?;
         let leader = &self.elections[&envelope.term];
         refuse(leader.log.contains(prev), "not the entry before")?;
         let follows = (prev.index.0 + 1..).zip(entries).all(|(index, entry)| {
@@ -116,24 +116,24 @@ impl Spec {
         durable: LogIndex,
         received: LogIndex,
         disk: &Durable,
-    ) -> Explained {
+    ) -> SpecResult {
         let refuse = |holds, why| require(holds, "HandleAppendEntriesRequest", why);
         let leader = self.elections.get(&envelope.term).filter(|it| it.leader == envelope.to);
-        let leader = leader
-            .ok_or(Unexplained { action: "HandleAppendEntriesRequest", broken: "to whom" })?;
+        let leader =
+            leader.ok_or(Violation { action: "HandleAppendEntriesRequest", broken: "to whom" })?;
         let log = &self.servers[&envelope.from].log;
-        refuse(log.agrees(&leader.log, received), "received what is not the leader's log")?;
+        refuse(log.matches_up_to(&leader.log, received), "received what is not the leader's log")?;
         refuse(durable <= received, "durable before it was received")?;
-        let on_disk = log.at(durable).is_some_and(|position| disk.holds(position));
+        let on_disk = log.position_at(durable).is_some_and(|position| disk.holds(position));
         refuse(on_disk, "it is not on the disk")
     }
 
     /// A leader consents only to the election of a voter that has all committed entries.
-    fn check_consent(&self, envelope: &Envelope) -> Explained {
+    fn check_timeout_now(&self, envelope: &Envelope) -> SpecResult {
         let refuse = |holds, why| require(holds, "TimeoutNow", why);
-        refuse(self.leads(envelope), "it did not lead")?;
+        refuse(self.is_from_leader(envelope), "it did not lead")?;
         let (server, to) = (&self.servers[&envelope.from], envelope.to);
-        refuse(server.may_have_a_vote(to), "to one without a vote")?;
+        refuse(server.is_possible_voter(to), "to one without a vote")?;
         let held = server.match_index.get(&to).map_or(LogIndex(0), |(_, _, index)| *index);
         refuse(held >= server.commit_index, "to one that lacks what is committed")
     }

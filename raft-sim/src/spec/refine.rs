@@ -11,7 +11,7 @@ use raft_core::{
     NodeId, Payload, RoleKind, SnapshotId, Status, Term,
 };
 
-use super::{Explained, STEPS_BETWEEN_AUDITS, Spec, Unexplained, counted, require};
+use super::{STEPS_BETWEEN_AUDITS, Spec, SpecResult, Violation, counts_for_member, require};
 use crate::storage::durable::Durable;
 
 /// A node after a step, with its disk as a start would find it after a crash at this moment.
@@ -64,7 +64,12 @@ impl Cause {
 
 impl Spec {
     /// Records the directory of the node that has this number from now on.
-    pub(crate) fn identify(&mut self, id: NodeId, directory: Option<DirectoryId>, joined: bool) {
+    pub(crate) fn set_identity(
+        &mut self,
+        id: NodeId,
+        directory: Option<DirectoryId>,
+        joined: bool,
+    ) {
         self.identities.insert(id, (directory, joined));
     }
 
@@ -74,7 +79,7 @@ impl Spec {
     /// If the disk has forgotten what it promised, or has what nobody wrote.
     pub fn start(&mut self, id: NodeId, disk: &Durable) {
         let before = self.servers.get(&id).map(|server| format!("{server:?}"));
-        if let Err(Unexplained { action, broken }) = self.restart(id, disk) {
+        if let Err(Violation { action, broken }) = self.restart(id, disk) {
             panic!("{action} of {id} has no explanation: {broken}\nbefore: {before:?}\n{disk:?}");
         }
     }
@@ -90,8 +95,9 @@ impl Spec {
     /// If no actions of the specification explain what it has done.
     pub fn observe(&mut self, id: NodeId, cause: &Cause, view: View<'_>) {
         self.steps += 1;
-        let explained = self.explain(id, cause, view).and_then(|()| self.compare(id, view));
-        if let Err(Unexplained { action, broken }) = explained {
+        let explained =
+            self.explain_step(id, cause, view).and_then(|()| self.check_state_matches(id, view));
+        if let Err(Violation { action, broken }) = explained {
             panic!(
                 "{action} of {id} has no explanation: {broken}\ncause: {cause:?}\nas far as explained: \
                  {:?}\nafter: {:?}",
@@ -100,7 +106,7 @@ impl Spec {
         }
     }
 
-    fn explain(&mut self, id: NodeId, cause: &Cause, view: View<'_>) -> Explained {
+    fn explain_step(&mut self, id: NodeId, cause: &Cause, view: View<'_>) -> SpecResult {
         let after = view.status;
         if let Cause::Receive(envelope) = cause
             && envelope.to == id
@@ -110,11 +116,11 @@ impl Spec {
                 self.update_term(id, envelope.term);
             }
             if envelope.term == self.server(id).current_term {
-                self.note(id, envelope);
+                self.record_reply(id, envelope);
             }
         }
         if after.term > self.server(id).current_term {
-            let consent = has_consent(cause, self.server(id).current_term);
+            let consent = is_timeout_now(cause, self.server(id).current_term);
             self.timeout(id, consent)?;
         }
         require(
@@ -138,10 +144,10 @@ impl Spec {
     }
 
     /// Notes the votes and acknowledgements in a message of the current term.
-    fn note(&mut self, id: NodeId, envelope: &Envelope) {
+    fn record_reply(&mut self, id: NodeId, envelope: &Envelope) {
         let directory = self.identities.get(&envelope.from).and_then(|(directory, _)| *directory);
         let server = self.server(id);
-        if !counted(&server.configuration().1, envelope.from, directory) {
+        if !counts_for_member(&server.configuration().1, envelope.from, directory) {
             return;
         }
         match envelope.message {
@@ -165,7 +171,7 @@ impl Spec {
         }
     }
 
-    fn explain_vote(&mut self, id: NodeId, cause: &Cause, after: &Status) -> Explained {
+    fn explain_vote(&mut self, id: NodeId, cause: &Cause, after: &Status) -> SpecResult {
         let Cause::Receive(Envelope { from, term, message, .. }) = cause else {
             return require(false, "HandleRequestVoteRequest", "nobody asked for this vote");
         };
@@ -177,7 +183,7 @@ impl Spec {
         self.handle_request_vote_request(id, *from, *last)
     }
 
-    fn explain_role(&mut self, id: NodeId, cause: &Cause, view: View<'_>) -> Explained {
+    fn explain_role(&mut self, id: NodeId, cause: &Cause, view: View<'_>) -> SpecResult {
         let after = view.status.role;
         let server = self.server(id);
         if after == RoleKind::PreCandidate && matches!(cause, Cause::Timer) {
@@ -190,7 +196,7 @@ impl Spec {
             RoleKind::Leader => {
                 self.become_leader(id, view.disk)?;
                 let opening = view.node.entry(self.server(id).log.last().index.next());
-                let none = Unexplained { action: "BecomeLeader", broken: "its term is not opened" };
+                let none = Violation { action: "BecomeLeader", broken: "its term is not opened" };
                 self.client_request(id, opening.ok_or(none)?, true, false)
             }
             RoleKind::Follower => {
@@ -207,16 +213,16 @@ impl Spec {
         }
     }
 
-    fn explain_commit(&mut self, id: NodeId, cause: &Cause, view: View<'_>) -> Explained {
+    fn explain_commit(&mut self, id: NodeId, cause: &Cause, view: View<'_>) -> SpecResult {
         let (to, from) = (view.status.commit, self.server(id).commit_index);
         if to == from {
             return Ok(());
         }
         require(to > from, "AdvanceCommitIndex", "it fell")?;
         if let Cause::SnapshotHeld(snapshot, bytes) = cause {
-            let end = self.server(id).log.at(to);
+            let end = self.server(id).log.position_at(to);
             let end =
-                end.ok_or(Unexplained { action: "InstallSnapshot", broken: "beyond the log" })?;
+                end.ok_or(Violation { action: "InstallSnapshot", broken: "beyond the log" })?;
             let whole = *bytes == snapshot.length && end == snapshot.position;
             require(whole, "InstallSnapshot", "not what has arrived")?;
             return self.install_snapshot(id, end, false);
@@ -228,18 +234,18 @@ impl Spec {
     }
 
     /// Explains the entries that a leader has appended.
-    fn explain_appended(&mut self, id: NodeId, cause: &Cause, view: View<'_>) -> Explained {
+    fn explain_appended(&mut self, id: NodeId, cause: &Cause, view: View<'_>) -> SpecResult {
         let last = self.server(id).log.last();
         if last == view.status.last {
             return Ok(());
         }
-        let kept = term_at(view, last.index).is_none_or(|position| position == last);
+        let kept = position_at(view, last.index).is_none_or(|position| position == last);
         let grown = view.status.last.index > last.index;
         require(kept && grown, "ClientRequest", "Leader Append-Only")?;
         let asked = matches!(cause, Cause::Propose);
         for index in (last.index.0 + 1..=view.status.last.index.0).map(LogIndex) {
             let entry = view.node.entry(index);
-            let gap = Unexplained { action: "ClientRequest", broken: "a gap in the log" };
+            let gap = Violation { action: "ClientRequest", broken: "a gap in the log" };
             let entry = entry.ok_or(gap)?;
             if let Payload::Membership(next) = &entry.payload {
                 self.explain_members(id, cause, next)?;
@@ -251,10 +257,10 @@ impl Spec {
 
     /// A configuration changes because an operator requested it, because a joint phase ends, or
     /// because a learner has caught up.
-    fn explain_members(&mut self, id: NodeId, cause: &Cause, next: &Membership) -> Explained {
+    fn explain_members(&mut self, id: NodeId, cause: &Cause, next: &Membership) -> SpecResult {
         let now = self.server(id).configuration().1.clone();
         if now.is_joint() {
-            return Ok(()); // `may_follow` checks how a joint phase ends.
+            return Ok(()); // `is_valid_transition` checks how a joint phase ends.
         }
         // The change may also add directories.
         let target = next.target();
@@ -269,7 +275,7 @@ impl Spec {
     }
 
     /// Explains how the log of a node that does not lead has changed.
-    fn explain_received(&mut self, id: NodeId, cause: &Cause, view: View<'_>) -> Explained {
+    fn explain_received(&mut self, id: NodeId, cause: &Cause, view: View<'_>) -> SpecResult {
         let after = view.status;
         if self.server(id).log.last() == after.last {
             return Ok(());
@@ -284,7 +290,7 @@ impl Spec {
                 let server = self.server(id);
                 let same = entries.iter().all(|entry| {
                     let position = entry.position();
-                    term_at(view, entry.index).is_none_or(|it| it == position)
+                    position_at(view, entry.index).is_none_or(|it| it == position)
                 });
                 let same = same && server.log.last() == after.last;
                 require(same, "AppendEntries", "the log is not what the message makes of it")
@@ -300,12 +306,12 @@ impl Spec {
     }
 
     /// Explains the durable index and the compaction of a node.
-    fn explain_disk(&mut self, id: NodeId, view: View<'_>) -> Explained {
+    fn explain_disk(&mut self, id: NodeId, view: View<'_>) -> SpecResult {
         let after = view.status;
         let server = self.server(id);
         if after.durable != server.durable {
             server.durable = after.durable;
-            let durable = server.log.at(after.durable);
+            let durable = server.log.position_at(after.durable);
             let there = durable.is_some_and(|position| view.disk.holds(position));
             require(there, "Written", "it is not on the disk")?;
         }
@@ -316,7 +322,7 @@ impl Spec {
     }
 
     /// Compares the node with the result of the actions, in everything that is cheap to compare.
-    fn compare(&self, id: NodeId, view: View<'_>) -> Explained {
+    fn check_state_matches(&self, id: NodeId, view: View<'_>) -> SpecResult {
         let (server, after) = (&self.servers[&id], view.status);
         require(server.role == after.role, "no action", "another role")?;
         require(server.voted_for == after.voted_for, "no action", "another vote")?;
@@ -336,8 +342,8 @@ impl Spec {
             require(peer.next_index <= after.last.index.next(), action, "next beyond the log")?;
         }
         if self.steps.is_multiple_of(STEPS_BETWEEN_AUDITS) {
-            let mut all = server.log.between(after.base.index, after.last.index);
-            let same = all.all(|position| term_at(view, position.index) == Some(position));
+            let mut all = server.log.positions_between(after.base.index, after.last.index);
+            let same = all.all(|position| position_at(view, position.index) == Some(position));
             require(same, "no action", "another log")?;
         }
         Ok(())
@@ -345,13 +351,13 @@ impl Spec {
 }
 
 /// Whether the leader of this term told the node to campaign at once.
-fn has_consent(cause: &Cause, term: Term) -> bool {
+fn is_timeout_now(cause: &Cause, term: Term) -> bool {
     let Cause::Receive(envelope) = cause else { return false };
     envelope.term == term && matches!(envelope.message, Message::TimeoutNow)
 }
 
 /// The position at `index` of a node's log, its base included, if it is there.
-fn term_at(view: View<'_>, index: LogIndex) -> Option<LogPosition> {
+fn position_at(view: View<'_>, index: LogIndex) -> Option<LogPosition> {
     let Status { base, last, .. } = view.status;
     if index == base.index {
         return Some(*base);

@@ -50,14 +50,14 @@ impl Server {
 
     /// Whether `id` is a voter in the committed configuration, or in a later one that may be
     /// committed.
-    pub(super) fn may_have_a_vote(&self, id: NodeId) -> bool {
+    pub(super) fn is_possible_voter(&self, id: NodeId) -> bool {
         let committed = self.configurations.iter().rposition(|(at, _)| *at <= self.commit_index);
         let possible = &self.configurations[committed.unwrap_or(0)..];
         possible.iter().any(|(_, it)| it.voters().contains(&id) || it.outgoing().contains(&id))
     }
 
-    pub(super) fn put(&mut self, entry: &Entry) {
-        self.log.put(entry.position());
+    pub(super) fn put_entry(&mut self, entry: &Entry) {
+        self.log.overwrite_from(entry.position());
         self.configurations.retain(|(at, _)| *at < entry.index);
         if let Payload::Membership(membership) = &entry.payload {
             self.configurations.push((entry.index, membership.clone()));
@@ -65,14 +65,14 @@ impl Server {
     }
 
     /// Requests votes. A new ballot starts without votes.
-    pub(super) fn ask(&mut self, ballot: Ballot) {
+    pub(super) fn start_ballot(&mut self, ballot: Ballot) {
         if self.asked.replace(ballot) != Some(ballot) {
             self.votes_granted.clear();
             self.pre_votes_granted.clear();
         }
     }
 
-    pub(super) fn enter(&mut self, term: Term, voted_for: Option<NodeId>) {
+    pub(super) fn enter_term(&mut self, term: Term, voted_for: Option<NodeId>) {
         (self.current_term, self.voted_for, self.consent) = (term, voted_for, false);
         self.asked = None;
         self.votes_granted.clear();

@@ -65,14 +65,14 @@ impl Disk {
         let Some(first) = self.queue.pop_front() else { return };
         self.durable.vote(first.hard_state);
         if let Some((snapshot, bytes)) = first.snapshot {
-            self.keep_content(snapshot.id(), bytes);
+            self.store_snapshot_bytes(snapshot.id(), bytes);
             self.durable.keep(snapshot);
             self.durable.drop_log_without_snapshot();
         }
         self.durable.append(first.truncate_from, &first.entries);
     }
 
-    fn keep_content(&mut self, id: SnapshotId, bytes: Bytes) {
+    fn store_snapshot_bytes(&mut self, id: SnapshotId, bytes: Bytes) {
         assert_eq!(digest(&bytes), id.digest, "a damaged snapshot is taken for whole");
         self.contents.push((id, bytes));
         if self.contents.len() > 2 {
@@ -93,7 +93,7 @@ impl Disk {
     }
 
     /// The bytes of a snapshot that is held or has arrived.
-    fn bytes_of(&self, id: SnapshotId) -> Option<Bytes> {
+    fn snapshot_bytes(&self, id: SnapshotId) -> Option<Bytes> {
         let held = self.contents.iter().find(|(it, _)| *it == id).map(|(_, bytes)| bytes.clone());
         let arrived = self.arriving.as_ref().filter(|(it, _)| it.id() == id);
         held.or_else(|| arrived.map(|(_, bytes)| Bytes::from(bytes.clone())))
@@ -122,7 +122,7 @@ impl Storage for Disk {
         self.queue.push_back(Queued {
             hard_state: write.hard_state(),
             snapshot: write.snapshot().map(|snapshot| {
-                let bytes = self.bytes_of(snapshot.id());
+                let bytes = self.snapshot_bytes(snapshot.id());
                 (snapshot.clone(), bytes.expect("it arrived before it is installed"))
             }),
             truncate_from: write.truncate_from(),
@@ -141,7 +141,7 @@ impl Storage for Disk {
 
     fn keep(&mut self, base: LogBase, bytes: &Bytes) -> Result<Snapshot, WalError> {
         let snapshot = Snapshot { base, length: bytes.len() as u64, digest: digest(bytes) };
-        self.keep_content(snapshot.id(), bytes.clone());
+        self.store_snapshot_bytes(snapshot.id(), bytes.clone());
         self.durable.keep(snapshot.clone());
         Ok(snapshot)
     }
@@ -183,7 +183,7 @@ impl Storage for Disk {
     }
 
     fn content(&mut self, snapshot: &Snapshot) -> Result<Vec<u8>, WalError> {
-        let bytes = self.bytes_of(snapshot.id()).expect("it is handed out when it is here");
+        let bytes = self.snapshot_bytes(snapshot.id()).expect("it is handed out when it is here");
         Ok(bytes.to_vec())
     }
 }

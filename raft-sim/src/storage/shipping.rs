@@ -5,13 +5,14 @@
 //! compared with it.
 
 mod as_storage;
-mod found;
-mod harm;
-mod meddle;
-mod rot;
+mod benign_faults;
+mod bit_rot;
+mod file_faults;
+mod recovery_check;
 
 use std::collections::VecDeque;
 
+use benign_faults::BenignDamage;
 use raft_core::{
     Entry, HardState, LogBase, LogIndex, Membership, NodeId, Payload, Receipt, Snapshot,
     SnapshotId, Write,
@@ -20,7 +21,6 @@ use raft_wal::sim::SimDisk;
 use raft_wal::{Log, OpenError, RecoveryReport, Repair, ScrubJob, SpareJob, WalConfig, WalError};
 
 use super::durable::Durable;
-use harm::Harmless;
 
 /// The log, the snapshots and the disk of a member.
 pub struct Store {
@@ -36,7 +36,7 @@ pub struct Store {
     /// Receipts for durable writes that the node has not received yet.
     receipts: VecDeque<Receipt>,
     /// The operation that was under way when the last life ended: the disk may have it or not.
-    unsure: Option<Unsure>,
+    unsure: Option<InDoubt>,
     /// All snapshots that were ever complete here, or nearly: an older copy of the file may come
     /// back.
     made: Vec<Snapshot>,
@@ -46,7 +46,7 @@ pub struct Store {
     /// Whether something was damaged and no start has read all of it since.
     suspect: bool,
     /// Damage that must not harm the next start.
-    harmless: Harmless,
+    harmless: BenignDamage,
     /// Whether the newest snapshot may lose its name in a power failure, because a later sync has
     /// failed.
     newest_unsure: bool,
@@ -112,7 +112,7 @@ enum Job {
 }
 
 /// An operation that was begun and may be on the disk or not.
-enum Unsure {
+enum InDoubt {
     Writes(Vec<Write>),
     /// The part of a snapshot's write that comes before the snapshot, which waits for room: the
     /// vote, and that the log ends before this index.
@@ -147,7 +147,7 @@ impl Store {
             made: Vec::new(),
             half_made: Vec::new(),
             suspect: false,
-            harmless: Harmless::default(),
+            harmless: BenignDamage::default(),
             newest_unsure: false,
             may_resurface: false,
             settled: true,
@@ -226,18 +226,18 @@ impl Store {
         let progress = match self.queue.pop_front() {
             None => Ok(Progress::Done),
             Some(Job::Write(first)) => {
-                let batch = self.batch(first, writes_max);
-                self.write_when_there_is_room(batch)
+                let batch = self.take_batch(first, writes_max);
+                self.write_or_requeue(batch)
             }
-            Some(Job::Compact(base)) => self.forget_up_to(base),
-            Some(Job::Rewrite(entries)) => self.write_again(&entries),
+            Some(Job::Compact(base)) => self.compact_log(base),
+            Some(Job::Rewrite(entries)) => self.rewrite_entries(&entries),
         };
-        self.prepare_spare();
-        self.unless_cut_off(progress)
+        self.preallocate_segment();
+        self.fail_if_power_lost(progress)
     }
 
     /// Builds a batch: writes that are queued together share a sync. A snapshot begins a batch.
-    fn batch(&mut self, first: Write, writes_max: usize) -> Vec<Write> {
+    fn take_batch(&mut self, first: Write, writes_max: usize) -> Vec<Write> {
         let mut batch = vec![first];
         while batch.len() < writes_max {
             match self.queue.pop_front() {
@@ -253,15 +253,15 @@ impl Store {
 
     /// Writes a batch. On a full disk the writes wait, except those before the first that needs
     /// room.
-    fn write_when_there_is_room(&mut self, batch: Vec<Write>) -> Result<Progress, WalError> {
-        let Some(mut batch) = self.write(batch)? else { return Ok(Progress::Done) };
+    fn write_or_requeue(&mut self, batch: Vec<Write>) -> Result<Progress, WalError> {
+        let Some(mut batch) = self.write_batch(batch)? else { return Ok(Progress::Done) };
         let modest = batch.iter().position(is_bulk).unwrap_or_default();
         let rest = batch.split_off(modest);
         rest.into_iter().rev().for_each(|write| self.queue.push_front(Job::Write(write)));
         if batch.is_empty() {
             return Ok(Progress::NoSpace);
         }
-        match self.write(batch)? {
+        match self.write_batch(batch)? {
             None => Ok(Progress::Done),
             Some(batch) => {
                 batch.into_iter().rev().for_each(|it| self.queue.push_front(Job::Write(it)));
@@ -271,9 +271,9 @@ impl Store {
     }
 
     /// Makes a batch durable; returns it if there is no room.
-    fn write(&mut self, batch: Vec<Write>) -> Result<Option<Vec<Write>>, WalError> {
+    fn write_batch(&mut self, batch: Vec<Write>) -> Result<Option<Vec<Write>>, WalError> {
         let replaces_log = batch[0].snapshot().is_some();
-        let segments = if replaces_log { self.segments() } else { 0 };
+        let segments = if replaces_log { self.segment_count() } else { 0 };
         let log = self.log();
         match log.append(&batch).and_then(|()| log.sync()) {
             Ok(()) => {
@@ -286,35 +286,35 @@ impl Store {
                     self.receipts.push_back(write.into_receipt());
                 }
                 if replaces_log {
-                    self.note_dropped(segments);
+                    self.count_dropped_segments(segments);
                 }
                 Ok(None)
             }
             Err(error) if error.is_no_space() => {
                 if let Some(snapshot) = batch[0].snapshot() {
                     let vote = batch[0].hard_state();
-                    self.unsure = Some(Unsure::BeforeSnapshot(vote, snapshot.index()));
+                    self.unsure = Some(InDoubt::BeforeSnapshot(vote, snapshot.index()));
                 }
                 Ok(Some(batch))
             }
             Err(error) => {
                 self.made.extend(batch[0].snapshot().cloned());
-                self.unsure = Some(Unsure::Writes(batch));
+                self.unsure = Some(InDoubt::Writes(batch));
                 Err(error)
             }
         }
     }
 
-    fn forget_up_to(&mut self, base: LogBase) -> Result<Progress, WalError> {
-        let segments = self.segments();
+    fn compact_log(&mut self, base: LogBase) -> Result<Progress, WalError> {
+        let segments = self.segment_count();
         match self.log().compact(&base) {
             Ok(()) => {
                 self.durable.compact(base);
-                self.note_dropped(segments);
+                self.count_dropped_segments(segments);
                 Ok(Progress::Done)
             }
             Err(error) => {
-                self.unsure = Some(Unsure::Compaction(base));
+                self.unsure = Some(InDoubt::Compaction(base));
                 Err(error)
             }
         }
@@ -322,7 +322,7 @@ impl Store {
 
     /// Writes damaged entries again. If there is no room or the log has changed meanwhile, the next
     /// scrub finds the damage again.
-    fn write_again(&mut self, entries: &[Entry]) -> Result<Progress, WalError> {
+    fn rewrite_entries(&mut self, entries: &[Entry]) -> Result<Progress, WalError> {
         match self.log().rewrite(entries) {
             Ok(()) => self.tally.rewritten += 1,
             Err(WalError::Refused { .. }) => self.tally.rewrites_refused += 1,
@@ -333,7 +333,7 @@ impl Store {
     }
 
     /// Preallocates the log's next segment, as a background thread would.
-    fn prepare_spare(&mut self) {
+    fn preallocate_segment(&mut self) {
         let Some(log) = &mut self.log else { return };
         match self.spare.take().map(SpareJob::run) {
             Some(Ok(spare)) => log.offer_spare(spare),
@@ -347,7 +347,7 @@ impl Store {
     pub fn mark(&mut self) -> Result<(), WalError> {
         self.tally.marks += 1;
         let marked = self.log().mark();
-        self.unless_cut_off(marked)
+        self.fail_if_power_lost(marked)
     }
 
     /// Takes one step of a scrub: finds the next file to read, or reads it and reports the repair.
@@ -360,11 +360,11 @@ impl Store {
         self.tally.scrubs += 1;
         self.tally.damage_scrubbed += u64::from(scrubbed.damage().is_some());
         let repair = self.log().scrubbed(&scrubbed);
-        self.unless_cut_off(repair)
+        self.fail_if_power_lost(repair)
     }
 
     /// Fails every operation after a power failure, whatever the operation itself returned.
-    fn unless_cut_off<T>(&mut self, outcome: Result<T, WalError>) -> Result<T, WalError> {
+    fn fail_if_power_lost<T>(&mut self, outcome: Result<T, WalError>) -> Result<T, WalError> {
         if self.is_cut_off() { outcome.and(Err(WalError::Poisoned)) } else { outcome }
     }
 
@@ -381,12 +381,12 @@ impl Store {
         self.sim.names().into_iter().filter_map(number)
     }
 
-    fn segments(&self) -> u64 {
+    fn segment_count(&self) -> u64 {
         self.segment_numbers().count() as u64
     }
 
-    fn note_dropped(&mut self, before: u64) {
-        self.tally.segments_dropped += before.saturating_sub(self.segments());
+    fn count_dropped_segments(&mut self, before: u64) {
+        self.tally.segments_dropped += before.saturating_sub(self.segment_count());
     }
 
     /// Counts the segments that were created since the last call.

@@ -18,7 +18,7 @@ const BUDGET: u64 = 1_000_000;
 
 /// A number of two bits that starts at 0.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-enum Ask {
+enum Request {
     Read,
     Write(u8),
     /// Adds, and tells the sum.
@@ -33,9 +33,9 @@ enum Answer {
     Done(bool),
 }
 
-impl Ask {
+impl Request {
     /// What a number answers that is asked this, and becomes.
-    fn of(self, number: u8) -> (Answer, u8) {
+    fn apply_to(self, number: u8) -> (Answer, u8) {
         match self {
             Self::Read => (Answer::Is(number), number),
             Self::Write(other) => (Answer::Done(true), other),
@@ -46,63 +46,63 @@ impl Ask {
     }
 }
 
-struct Number;
+struct Register;
 
-impl Model for Number {
+impl Model for Register {
     type State = u8;
-    type Input = Ask;
+    type Input = Request;
     type Output = Answer;
 
     fn initial(&self) -> u8 {
         0
     }
 
-    fn step(&self, number: &u8, ask: &Ask, answer: Option<&Answer>) -> Option<u8> {
-        let (right, after) = ask.of(*number);
+    fn step(&self, number: &u8, ask: &Request, answer: Option<&Answer>) -> Option<u8> {
+        let (right, after) = ask.apply_to(*number);
         answer.is_none_or(|answer| *answer == right).then_some(after)
     }
 
-    fn changes_nothing(&self, ask: &Ask, answer: Option<&Answer>) -> bool {
-        let refused = matches!(ask, Ask::Swap(..)) && answer == Some(&Answer::Done(false));
-        refused || *ask == Ask::Read
+    fn changes_nothing(&self, ask: &Request, answer: Option<&Answer>) -> bool {
+        let refused = matches!(ask, Request::Swap(..)) && answer == Some(&Answer::Done(false));
+        refused || *ask == Request::Read
     }
 }
 
-type Op = Operation<Ask, Answer>;
+type Op = Operation<Request, Answer>;
 
 /// An operation with its answer, from one moment to another.
-fn op(call: u64, input: Ask, back: u64, output: Answer) -> Op {
+fn op(call: u64, input: Request, back: u64, output: Answer) -> Op {
     Operation { client: 1, call, input, returned: Some((back, output)) }
 }
 
-fn pending(call: u64, input: Ask) -> Op {
+fn pending(call: u64, input: Request) -> Op {
     Operation { client: 2, call, input, returned: None }
 }
 
-fn judged(history: &[Op]) -> Verdict {
-    check(&Number, history, BUDGET)
+fn check_history(history: &[Op]) -> Verdict {
+    check(&Register, history, BUDGET)
 }
 
 /// The answers that contradict each other.
 fn contradiction(history: &[Op]) -> Vec<usize> {
-    match judged(history) {
+    match check_history(history) {
         Verdict::Illegal(explanation) => explanation.contradiction,
         other => panic!("{other:?}"),
     }
 }
 
 use Answer::{Done, Is};
-use Ask::{Add, Read, Swap, Write};
+use Request::{Add, Read, Swap, Write};
 
 #[test]
-fn one_after_the_other() {
-    assert_eq!(judged(&[]), Verdict::Linearizable);
+fn sequential_history_is_linearizable() {
+    assert_eq!(check_history(&[]), Verdict::Linearizable);
     let history = [op(1, Write(2), 2, Done(true)), op(3, Read, 4, Is(2))];
-    assert_eq!(judged(&history), Verdict::Linearizable);
+    assert_eq!(check_history(&history), Verdict::Linearizable);
 }
 
 #[test]
-fn a_stale_read_is_illegal() {
+fn stale_read_is_illegal() {
     let history = [
         op(1, Write(1), 2, Done(true)),
         op(3, Write(2), 4, Done(true)),
@@ -116,18 +116,18 @@ fn a_stale_read_is_illegal() {
 
 /// While a write is under way reads may see it or not; but once one has, all later ones must.
 #[test]
-fn a_read_may_not_go_back_in_time() {
+fn non_monotonic_reads_are_illegal() {
     let reads = |first, second| {
         [op(1, Write(1), 10, Done(true)), op(2, Read, 3, Is(first)), op(4, Read, 5, Is(second))]
     };
     for (first, second) in [(0, 0), (0, 1), (1, 1)] {
-        assert_eq!(judged(&reads(first, second)), Verdict::Linearizable);
+        assert_eq!(check_history(&reads(first, second)), Verdict::Linearizable);
     }
     assert_eq!(contradiction(&reads(1, 0)), [1, 2]);
 }
 
 #[test]
-fn a_lost_update_is_illegal() {
+fn lost_update_is_illegal() {
     let history = [op(1, Add(1), 4, Is(1)), op(2, Add(1), 5, Is(1)), op(6, Read, 7, Is(1))];
     assert_eq!(contradiction(&history), [0, 1]);
     let history = [op(1, Add(1), 4, Is(1)), op(2, Add(1), 5, Is(2)), op(6, Read, 7, Is(1))];
@@ -137,52 +137,52 @@ fn a_lost_update_is_illegal() {
 
 /// Client and server see one addition, the state has two: the retry was applied again.
 #[test]
-fn a_retry_that_was_applied_twice_is_illegal() {
+fn retry_applied_twice_is_illegal() {
     let once = [op(1, Add(1), 9, Is(1)), op(10, Read, 11, Is(1))];
-    assert_eq!(judged(&once), Verdict::Linearizable);
+    assert_eq!(check_history(&once), Verdict::Linearizable);
     let twice = [op(1, Add(1), 9, Is(1)), op(10, Read, 11, Is(2))];
     assert_eq!(contradiction(&twice), [1]);
     // Also if the client never heard of it: it can have happened once, at most.
     let pending_once = [pending(1, Add(1)), op(10, Read, 11, Is(1))];
-    assert_eq!(judged(&pending_once), Verdict::Linearizable);
+    assert_eq!(check_history(&pending_once), Verdict::Linearizable);
     let pending_twice = [pending(1, Add(1)), op(10, Read, 11, Is(2))];
     assert_eq!(contradiction(&pending_twice), [1]);
     let never = [pending(1, Add(1)), op(10, Read, 11, Is(0)), op(12, Read, 13, Is(0))];
-    assert_eq!(judged(&never), Verdict::Linearizable);
+    assert_eq!(check_history(&never), Verdict::Linearizable);
 }
 
 #[test]
-fn a_pending_operation_happens_after_its_call_only() {
+fn pending_operation_takes_effect_only_after_call() {
     let late = |from| [op(1, Read, 2, Is(1)), pending(from, Write(1))];
-    assert_eq!(judged(&late(2)), Verdict::Linearizable, "of the same time: at once");
+    assert_eq!(check_history(&late(2)), Verdict::Linearizable, "of the same time: at once");
     assert_eq!(contradiction(&late(3)), [0]);
     let undone = [op(1, Read, 2, Is(0)), pending(0, Write(1)), op(3, Read, 4, Is(1))];
-    assert_eq!(judged(&undone), Verdict::Linearizable);
+    assert_eq!(check_history(&undone), Verdict::Linearizable);
     let back = [op(1, Read, 2, Is(1)), pending(0, Write(1)), op(3, Read, 4, Is(0))];
     assert_eq!(contradiction(&back), [0, 2]);
 }
 
 /// The figure 1 of Herlihy and Wing, told of a number: overlapping, each order is as good.
 #[test]
-fn overlapping_operations_come_in_any_order() {
+fn overlapping_operations_linearize_in_any_order() {
     let history = |seen| {
         [op(1, Write(1), 4, Done(true)), op(2, Write(2), 5, Done(true)), op(6, Read, 7, Is(seen))]
     };
-    assert_eq!(judged(&history(1)), Verdict::Linearizable);
-    assert_eq!(judged(&history(2)), Verdict::Linearizable);
+    assert_eq!(check_history(&history(1)), Verdict::Linearizable);
+    assert_eq!(check_history(&history(2)), Verdict::Linearizable);
     // One of the two is enough for it.
     assert_eq!(contradiction(&history(0)), [1, 2]);
 }
 
 #[test]
-fn an_explanation_can_be_read() {
+fn explanation_text_lists_conflicting_operations() {
     let history = [
         op(1, Write(3), 2, Done(true)),
         op(3, Write(1), 4, Done(true)),
         op(5, Read, 6, Is(0)),
         pending(4, Write(2)),
     ];
-    let text = judged(&history).into_result().unwrap_err();
+    let text = check_history(&history).into_result().unwrap_err();
     let expected = "\
 not linearizable: no order explains these 2 of 3 answers, whatever else happened:
   client 1 [3, 4] Write(1) -> Done(true)
@@ -197,7 +197,7 @@ the longest order that fits: Write(1), Write(3), Write(2); then 2";
 /// Thirty additions that may have happened, of which some sum up to every answer: more orders than
 /// anybody could try. No verdict is a failure.
 #[test]
-fn without_budget_nothing_is_known() {
+fn exhausted_budget_gives_unknown_verdict() {
     struct Sum;
     impl Model for Sum {
         type State = u64;
@@ -229,25 +229,30 @@ fn without_budget_nothing_is_known() {
 
 #[test]
 #[should_panic(expected = "returned before it was called")]
-fn time_runs_forward() {
-    judged(&[op(2, Read, 1, Is(0))]);
+fn return_before_call_panics() {
+    check_history(&[op(2, Read, 1, Is(0))]);
 }
 
 #[test]
-fn objects_are_checked_each_by_itself() {
+fn by_key_splits_history_per_object() {
     let parts = by_key([("b", 1), ("a", 2), ("b", 3)], |(key, _)| *key);
     assert_eq!(parts["a"], [("a", 2)]);
     assert_eq!(parts["b"], [("b", 1), ("b", 3)]);
 }
 
 /// Searches through every order of every choice of operations that respects time.
-fn searched(history: &[Op]) -> bool {
+fn brute_force(history: &[Op]) -> bool {
     assert!(history.len() <= 64, "each operation has a bit");
-    is_explained(history, 0, 0, &mut HashSet::new())
+    can_linearize_rest(history, 0, 0, &mut HashSet::new())
 }
 
 /// Whether the operations that are not in `taken` can follow this number. `seen` has what was tried.
-fn is_explained(history: &[Op], taken: u64, number: u8, seen: &mut HashSet<(u64, u8)>) -> bool {
+fn can_linearize_rest(
+    history: &[Op],
+    taken: u64,
+    number: u8,
+    seen: &mut HashSet<(u64, u8)>,
+) -> bool {
     if !seen.insert((taken, number)) {
         return false;
     }
@@ -258,13 +263,13 @@ fn is_explained(history: &[Op], taken: u64, number: u8, seen: &mut HashSet<(u64,
         let Op { call, input, returned, .. } = &history[one];
         let answer = returned.map(|(_, answer)| answer);
         *call <= first_return
-            && Number
+            && Register
                 .step(&number, input, answer.as_ref())
-                .is_some_and(|after| is_explained(history, taken | 1 << one, after, seen))
+                .is_some_and(|after| can_linearize_rest(history, taken | 1 << one, after, seen))
     })
 }
 
-fn ask() -> impl Strategy<Value = Ask> {
+fn any_request() -> impl Strategy<Value = Request> {
     prop_oneof![
         2 => Just(Read),
         1 => (0..4_u8).prop_map(Write),
@@ -273,15 +278,15 @@ fn ask() -> impl Strategy<Value = Ask> {
     ]
 }
 
-fn answer() -> impl Strategy<Value = Answer> {
+fn any_answer() -> impl Strategy<Value = Answer> {
     prop_oneof![3 => (0..4_u8).prop_map(Is), 1 => any::<bool>().prop_map(Done)]
 }
 
 /// What really happened: each operation at one moment between its call and its return, or never if it
 /// is pending. `span` is about how many of them overlap.
-fn lived(count: usize, span: u64) -> impl Strategy<Value = Vec<Op>> {
+fn valid_histories(count: usize, span: u64) -> impl Strategy<Value = Vec<Op>> {
     let pending = prop::option::weighted(0.15, any::<bool>());
-    let one = (ask(), 0..3_u64, 0..span, 0..span, pending);
+    let one = (any_request(), 0..3_u64, 0..span, 0..span, pending);
     vec(one, 0..=count).prop_map(|parts| {
         let mut call = 0;
         let mut moments = Vec::new();
@@ -293,7 +298,7 @@ fn lived(count: usize, span: u64) -> impl Strategy<Value = Vec<Op>> {
         let mut state = 0;
         let mut history = vec![None; moments.len()];
         for (_, place, call, input, back, pending) in moments {
-            let (answer, after) = input.of(state);
+            let (answer, after) = input.apply_to(state);
             if pending != Some(false) {
                 state = after;
             }
@@ -306,9 +311,9 @@ fn lived(count: usize, span: u64) -> impl Strategy<Value = Vec<Op>> {
 }
 
 /// The same with something falsified: an answer, or a moment.
-fn falsified(count: usize, span: u64) -> impl Strategy<Value = Vec<Op>> {
-    let lie = (any::<prop::sample::Index>(), prop::option::of(answer()), 0..span, 0..span);
-    (lived(count, span), vec(lie, 1..3)).prop_map(|(mut history, lies)| {
+fn mutated_histories(count: usize, span: u64) -> impl Strategy<Value = Vec<Op>> {
+    let lie = (any::<prop::sample::Index>(), prop::option::of(any_answer()), 0..span, 0..span);
+    (valid_histories(count, span), vec(lie, 1..3)).prop_map(|(mut history, lies)| {
         for (place, lie, earlier, shorter) in lies {
             if history.is_empty() {
                 continue;
@@ -329,8 +334,8 @@ fn falsified(count: usize, span: u64) -> impl Strategy<Value = Vec<Op>> {
 }
 
 /// Of which nothing needs to be true.
-fn made_up(count: usize) -> impl Strategy<Value = Vec<Op>> {
-    let one = (ask(), 0..12_u64, 0..8_u64, prop::option::weighted(0.8, answer()));
+fn random_histories(count: usize) -> impl Strategy<Value = Vec<Op>> {
+    let one = (any_request(), 0..12_u64, 0..8_u64, prop::option::weighted(0.8, any_answer()));
     vec(one, 0..=count).prop_map(|parts| {
         let history = parts.into_iter().map(|(input, call, length, answer)| {
             let returned = answer.map(|answer| (call + length, answer));
@@ -342,24 +347,24 @@ fn made_up(count: usize) -> impl Strategy<Value = Vec<Op>> {
 
 /// How many of the histories were found linearizable, and how many not.
 #[derive(Default)]
-struct Count {
+struct VerdictCounts {
     linearizable: Cell<u32>,
     illegal: Cell<u32>,
 }
 
 /// Both judges agree, and an illegal history is explained by answers that really contradict each other.
-fn judges_agree(history: &[Op], count: &Count) -> TestCaseResult {
-    let verdict = judged(history);
+fn assert_matches_brute_force(history: &[Op], count: &VerdictCounts) -> TestCaseResult {
+    let verdict = check_history(history);
     let linearizable = match &verdict {
         Verdict::Linearizable => true,
         Verdict::Illegal(_) => false,
         Verdict::Unknown { .. } => return Err(TestCaseError::fail("the budget ran out")),
     };
-    prop_assert_eq!(linearizable, searched(history));
+    prop_assert_eq!(linearizable, brute_force(history));
     match verdict {
         // With more answers forgotten the search would take for ever.
         Verdict::Illegal(explanation) if history.len() <= 10 => {
-            explained_well(history, &explanation)?;
+            assert_minimal_explanation(history, &explanation)?;
         }
         _ => {}
     }
@@ -369,13 +374,13 @@ fn judges_agree(history: &[Op], count: &Count) -> TestCaseResult {
 }
 
 /// The answers contradict each other, and none of them is there for nothing.
-fn explained_well(history: &[Op], explanation: &Explanation) -> TestCaseResult {
+fn assert_minimal_explanation(history: &[Op], explanation: &Explanation) -> TestCaseResult {
     let only = |kept: &[usize]| {
         let mut history = history.to_vec();
         for (number, one) in history.iter_mut().enumerate() {
             one.returned.take_if(|_| !kept.contains(&number));
         }
-        searched(&history)
+        brute_force(&history)
     };
     let contradiction = &explanation.contradiction;
     prop_assert!(!only(contradiction), "{} is no contradiction", explanation);
@@ -388,7 +393,7 @@ fn explained_well(history: &[Op], explanation: &Explanation) -> TestCaseResult {
 }
 
 /// Runs `cases` histories past both judges; how many were linearizable, and how many illegal.
-fn run(cases: u32, histories: &impl Strategy<Value = Vec<Op>>) -> (u32, u32) {
+fn run_cases(cases: u32, histories: &impl Strategy<Value = Vec<Op>>) -> (u32, u32) {
     let config = ProptestConfig {
         source_file: Some(file!()),
         failure_persistence: Some(Box::new(FileFailurePersistence::WithSource(
@@ -396,8 +401,9 @@ fn run(cases: u32, histories: &impl Strategy<Value = Vec<Op>>) -> (u32, u32) {
         ))),
         ..ProptestConfig::with_cases(cases)
     };
-    let count = Count::default();
-    let result = TestRunner::new(config).run(histories, |history| judges_agree(&history, &count));
+    let count = VerdictCounts::default();
+    let result = TestRunner::new(config)
+        .run(histories, |history| assert_matches_brute_force(&history, &count));
     if let Err(failure) = result {
         panic!("{failure}");
     }
@@ -406,25 +412,25 @@ fn run(cases: u32, histories: &impl Strategy<Value = Vec<Op>>) -> (u32, u32) {
 }
 
 #[test]
-fn what_an_object_gave_is_linearizable() {
-    for histories in [lived(6, 6), lived(40, 6)] {
-        let (linearizable, illegal) = run(2_000, &histories);
+fn checker_accepts_valid_histories() {
+    for histories in [valid_histories(6, 6), valid_histories(40, 6)] {
+        let (linearizable, illegal) = run_cases(2_000, &histories);
         assert!(linearizable >= 2_000 && illegal == 0, "{linearizable}, and {illegal} illegal");
     }
 }
 
 #[test]
-fn both_judges_agree_on_what_was_falsified() {
-    for histories in [falsified(6, 6), falsified(20, 5)] {
-        let (linearizable, illegal) = run(3_000, &histories);
+fn checker_matches_brute_force_on_mutated_histories() {
+    for histories in [mutated_histories(6, 6), mutated_histories(20, 5)] {
+        let (linearizable, illegal) = run_cases(3_000, &histories);
         assert!(linearizable > 400 && illegal > 400, "{linearizable} and {illegal}: one-sided");
     }
 }
 
 #[test]
-fn both_judges_agree_on_what_was_made_up() {
-    let (linearizable, illegal) = run(6_000, &made_up(6));
+fn checker_matches_brute_force_on_random_histories() {
+    let (linearizable, illegal) = run_cases(6_000, &random_histories(6));
     assert!(linearizable > 600 && illegal > 600, "{linearizable} and {illegal}: one-sided");
-    let (_, illegal) = run(2_000, &made_up(10));
+    let (_, illegal) = run_cases(2_000, &random_histories(10));
     assert!(illegal > 1_000, "{illegal}: one-sided");
 }

@@ -44,9 +44,9 @@ impl raft_state_machine::StateMachine for Counter {
 }
 
 /// With the function that a crash calls, if the machine has a disk.
-struct Clients(Option<fn(&mut Counter)>);
+struct CounterWorkload(Option<fn(&mut Counter)>);
 
-impl Workload for Clients {
+impl Workload for CounterWorkload {
     type Machine = NodeMachine<Counter>;
 
     fn machine(&self) -> Self::Machine {
@@ -70,22 +70,22 @@ impl Workload for Clients {
     }
 }
 
-fn run(crash: Option<fn(&mut Counter)>) {
+fn simulate_seeds(crash: Option<fn(&mut Counter)>) {
     for seed in 1..=20 {
-        let report = simulate(&Plan::new(seed, 1_000), Clients(crash), Watch::default());
+        let report = simulate(&Plan::new(seed, 1_000), CounterWorkload(crash), Watch::default());
         assert!(report.committed > 0, "seed {seed}");
     }
 }
 
 #[test]
-fn a_state_machine_for_nodes_can_be_simulated() {
-    run(None);
+fn node_machine_adapter_runs_in_simulation() {
+    simulate_seeds(None);
 }
 
 #[test]
-fn a_state_on_a_disk_outlives_a_crash() {
+fn persistent_state_survives_crash() {
     thread_local!(static OUTLIVED: Cell<u64> = const { Cell::new(0) });
-    run(Some(|counter| {
+    simulate_seeds(Some(|counter| {
         counter.count = counter.saved.1;
         OUTLIVED.set(OUTLIVED.get() + u64::from(counter.count > 0));
     }));
@@ -95,6 +95,6 @@ fn a_state_on_a_disk_outlives_a_crash() {
 
 #[test]
 #[should_panic(expected = "State Machine Safety")]
-fn a_disk_that_loses_what_it_saved_is_found() {
-    run(Some(|counter| counter.count = 0));
+fn loss_of_saved_state_is_detected() {
+    simulate_seeds(Some(|counter| counter.count = 0));
 }

@@ -6,7 +6,7 @@ use raft_sim::shrink::{Shrinking, shrink};
 use raft_sim::simulation::{Options, Plan, Report, Watch, simulate};
 
 /// A run that fails if anything ever paused and a partition came as well.
-fn touchy(plan: &Plan, watch: Watch) -> Report {
+fn fail_on_pause_and_partition(plan: &Plan, watch: Watch) -> Report {
     let report = simulate(plan, Registers, watch);
     assert!(report.pauses == 0 || report.partitions == 0, "a pause and a partition");
     report
@@ -14,18 +14,20 @@ fn touchy(plan: &Plan, watch: Watch) -> Report {
 
 /// The test has no faults at chosen moments: they may need all events that led to the moment.
 #[test]
-fn what_does_not_matter_goes() {
+fn shrinking_removes_irrelevant_faults() {
     let plan = |seed| {
         let options = Options { strike: 0.0, ..Options::of_seed(seed) };
         Plan { options: Some(options), ..Plan::new(seed, 300) }
     };
     let mut left = Vec::new();
     for plan in (1..1_000).map(plan) {
-        let Err(told) = quietly(|| touchy(&plan, Watch::default())) else { continue };
-        let shrinking = shrink(&touchy, &plan, Some(&told), 2_000);
+        let Err(told) = quietly(|| fail_on_pause_and_partition(&plan, Watch::default())) else {
+            continue;
+        };
+        let shrinking = shrink(&fail_on_pause_and_partition, &plan, Some(&told), 2_000);
         let Shrinking::Small(shrunk) = shrinking else { panic!("{shrinking}") };
         assert!(shrunk.before >= shrunk.after && !shrunk.lines.is_empty());
-        let again = quietly(|| touchy(&shrunk.plan, Watch::default()));
+        let again = quietly(|| fail_on_pause_and_partition(&shrunk.plan, Watch::default()));
         assert_eq!(again.err(), Some(shrunk.broken), "it can be replayed");
         left.push((shrunk.after, shrunk.before));
         if left.len() == 3 {
@@ -38,7 +40,7 @@ fn what_does_not_matter_goes() {
 }
 
 #[test]
-fn what_does_not_fail_is_not_shrunk() {
+fn passing_run_is_not_shrunk() {
     let run = |plan: &Plan, watch: Watch| simulate(plan, Registers, watch);
     assert!(matches!(shrink(&run, &Plan::new(1, 100), None, 10), Shrinking::Survives));
 }

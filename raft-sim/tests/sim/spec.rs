@@ -12,7 +12,7 @@ use raft_sim::spec::{Cause, Spec, View};
 use raft_sim::storage::durable::Durable;
 
 /// One node of a cluster, its disk, and the specification that watches it.
-struct Watched {
+struct CheckedNode {
     node: Node,
     disk: Durable,
     spec: Spec,
@@ -20,8 +20,8 @@ struct Watched {
 
 const ID: u64 = 1;
 
-impl Watched {
-    fn of(size: u64) -> Self {
+impl CheckedNode {
+    fn in_cluster_of(size: u64) -> Self {
         let membership = Membership::new((1..=size).map(n)).expect("some voters");
         let restored = Restored::empty(membership);
         let disk = Durable::of(&restored);
@@ -57,7 +57,7 @@ impl Watched {
     }
 
     /// Does all that there is to do.
-    fn settle(&mut self) {
+    fn run_until_idle(&mut self) {
         while let Some(write) = self.poll().write {
             self.disk.write(&write);
             let cause = self.step(Input::Written(write.into_receipt()));
@@ -66,15 +66,15 @@ impl Watched {
     }
 }
 
-fn from(id: u64, term: u64, message: Message) -> Envelope {
+fn envelope_from(id: u64, term: u64, message: Message) -> Envelope {
     let (group, incarnation) = (GroupId::default(), Incarnation(0));
     Envelope { group, from: n(id), to: n(ID), term: Term(term), incarnation, message }
 }
 
-fn vote_for(id: u64, term: u64) -> Envelope {
+fn vote_request_from(id: u64, term: u64) -> Envelope {
     let campaign = QuestionId { life: 9, number: 1 };
     let ballot = Ballot { kind: BallotKind::Vote, campaign };
-    from(id, term, Message::RequestVote { ballot, last: LogPosition::ZERO })
+    envelope_from(id, term, Message::RequestVote { ballot, last: LogPosition::ZERO })
 }
 
 fn append_from(id: u64, term: u64, commit: u64) -> Envelope {
@@ -82,32 +82,32 @@ fn append_from(id: u64, term: u64, commit: u64) -> Envelope {
     let timestamp = Timestamp(0);
     let entry = Entry { index, term: term_of_entry, timestamp, payload: Payload::Noop };
     let (prev, entries, commit) = (LogPosition::ZERO, vec![entry].into(), LogIndex(commit));
-    from(id, term, Message::AppendEntries { prev, entries, commit, round: Round(1) })
+    envelope_from(id, term, Message::AppendEntries { prev, entries, commit, round: Round(1) })
 }
 
-fn leads(id: NodeId, node: &Node) -> bool {
+fn is_leader(id: NodeId, node: &Node) -> bool {
     let status = node.status();
     status.id == id && status.role == RoleKind::Leader
 }
 
 #[test]
-fn a_node_alone_elects_itself_and_commits() {
-    let mut watched = Watched::of(1);
+fn spec_accepts_single_node_election_and_commit() {
+    let mut watched = CheckedNode::in_cluster_of(1);
     let cause = watched.step(Input::Timer);
     watched.observe(&cause);
-    watched.settle();
-    assert!(leads(n(ID), &watched.node));
+    watched.run_until_idle();
+    assert!(is_leader(n(ID), &watched.node));
     let command = vec![Bytes::from_static(b"x")];
     watched.node.propose(Instant::default(), Timestamp(0), command).expect("it leads");
     watched.observe(&Cause::Propose);
-    watched.settle();
+    watched.run_until_idle();
     assert_eq!(watched.node.status().commit, LogIndex(2));
 }
 
 #[test]
 #[should_panic(expected = "BecomeLeader of n1 has no explanation: no quorum has voted for it")]
-fn its_own_vote_must_be_on_its_disk() {
-    let mut watched = Watched::of(1);
+fn spec_rejects_leader_without_durable_own_vote() {
+    let mut watched = CheckedNode::in_cluster_of(1);
     let cause = watched.step(Input::Timer);
     watched.observe(&cause);
     let write = watched.poll().write.expect("a vote");
@@ -118,11 +118,11 @@ fn its_own_vote_must_be_on_its_disk() {
 
 #[test]
 #[should_panic(expected = "ClientRequest of n1 has no explanation: a command that nobody proposed")]
-fn commands_are_proposed() {
-    let mut watched = Watched::of(1);
+fn spec_rejects_command_without_proposal() {
+    let mut watched = CheckedNode::in_cluster_of(1);
     let cause = watched.step(Input::Timer);
     watched.observe(&cause);
-    watched.settle();
+    watched.run_until_idle();
     let command = vec![Bytes::from_static(b"x")];
     watched.node.propose(Instant::default(), Timestamp(0), command).expect("it leads");
     watched.observe(&Cause::Progress);
@@ -130,37 +130,37 @@ fn commands_are_proposed() {
 
 #[test]
 #[should_panic(expected = "HandleRequestVoteRequest of n1 has no explanation: nobody asked")]
-fn a_vote_is_asked_for() {
-    let mut watched = Watched::of(3);
-    let _asked = watched.step(Input::Message(vote_for(2, 1)));
-    let other = vote_for(3, 1);
+fn spec_rejects_unrequested_vote() {
+    let mut watched = CheckedNode::in_cluster_of(3);
+    let _asked = watched.step(Input::Message(vote_request_from(2, 1)));
+    let other = vote_request_from(3, 1);
     watched.observe(&Cause::Receive(other));
 }
 
 #[test]
 #[should_panic(expected = "Timeout of n1 has no explanation: nobody would vote for it")]
-fn terms_come_with_messages() {
-    let mut watched = Watched::of(3);
-    let _asked = watched.step(Input::Message(vote_for(2, 1)));
+fn spec_rejects_term_increase_without_message() {
+    let mut watched = CheckedNode::in_cluster_of(3);
+    let _asked = watched.step(Input::Message(vote_request_from(2, 1)));
     watched.observe(&Cause::Timer);
 }
 
 /// What another node answers to a question of this one.
-fn yes_to(asked: &Output) -> Envelope {
+fn grant_vote(asked: &Output) -> Envelope {
     let Message::RequestVote { ballot, .. } = asked.messages[0].message else {
         panic!("it asks for votes");
     };
-    from(2, 0, Message::RequestVoteReply { ballot, granted: true })
+    envelope_from(2, 0, Message::RequestVoteReply { ballot, granted: true })
 }
 
 #[test]
 #[should_panic(expected = "Timeout of n1 has no explanation: nobody would vote for it")]
-fn an_answer_to_an_earlier_question_does_not_count() {
-    let mut watched = Watched::of(3);
+fn spec_rejects_counting_stale_pre_vote() {
+    let mut watched = CheckedNode::in_cluster_of(3);
     let answers = [1, 2].map(|_| {
         let cause = watched.step(Input::Timer);
         watched.observe(&cause);
-        yes_to(&watched.poll())
+        grant_vote(&watched.poll())
     });
     let _counted = watched.step(Input::Message(answers[1].clone()));
     watched.observe(&Cause::Receive(answers[0].clone()));
@@ -168,9 +168,9 @@ fn an_answer_to_an_earlier_question_does_not_count() {
 
 #[test]
 #[should_panic(expected = "AppendEntries of n1 has no explanation: the log changes")]
-fn entries_come_with_messages() {
-    let mut watched = Watched::of(3);
-    let cause = watched.step(Input::Message(vote_for(2, 1)));
+fn spec_rejects_entries_without_append_message() {
+    let mut watched = CheckedNode::in_cluster_of(3);
+    let cause = watched.step(Input::Message(vote_request_from(2, 1)));
     watched.observe(&cause);
     let _sent = watched.step(Input::Message(append_from(2, 1, 0)));
     watched.observe(&Cause::Progress);
@@ -178,17 +178,17 @@ fn entries_come_with_messages() {
 
 #[test]
 #[should_panic(expected = "LearnCommitIndex of n1 has no explanation: from whom")]
-fn who_commits_was_elected() {
-    let mut watched = Watched::of(3);
+fn spec_rejects_commit_from_unelected_leader() {
+    let mut watched = CheckedNode::in_cluster_of(3);
     let cause = watched.step(Input::Message(append_from(2, 1, 1)));
     watched.observe(&cause);
 }
 
 #[test]
 #[should_panic(expected = "a term or a vote that is not durable")]
-fn a_vote_is_durable_before_it_leaves() {
-    let mut watched = Watched::of(3);
-    let cause = watched.step(Input::Message(vote_for(2, 1)));
+fn spec_rejects_vote_sent_before_durable() {
+    let mut watched = CheckedNode::in_cluster_of(3);
+    let cause = watched.step(Input::Message(vote_request_from(2, 1)));
     watched.observe(&cause);
     let write = watched.poll().write.expect("a vote");
     let cause = watched.step(Input::Written(write.into_receipt()));
@@ -200,11 +200,11 @@ fn a_vote_is_durable_before_it_leaves() {
 #[should_panic(
     expected = "Restart of n1 has no explanation: a term or a vote that left it is forgotten"
 )]
-fn a_vote_that_left_is_remembered() {
-    let mut watched = Watched::of(3);
-    let cause = watched.step(Input::Message(vote_for(2, 1)));
+fn spec_rejects_restart_that_forgets_sent_vote() {
+    let mut watched = CheckedNode::in_cluster_of(3);
+    let cause = watched.step(Input::Message(vote_request_from(2, 1)));
     watched.observe(&cause);
-    watched.settle();
+    watched.run_until_idle();
     watched.disk.hard_state.voted_for = None;
     watched.spec.start(n(ID), &watched.disk);
 }

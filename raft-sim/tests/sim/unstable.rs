@@ -12,9 +12,9 @@ use raft_sim::simulation::{Plan, Report, Watch, simulate};
 static APPLIED: AtomicU64 = AtomicU64::new(0);
 
 /// A state machine that answers with the number of commands ever applied in this process.
-struct Global;
+struct GlobalCounter;
 
-impl StateMachine for Global {
+impl StateMachine for GlobalCounter {
     fn apply(&mut self, _at: LogPosition, _time: Timestamp, _command: &Bytes) -> Bytes {
         APPLIED.fetch_add(1, Ordering::Relaxed).to_string().into()
     }
@@ -29,12 +29,12 @@ impl StateMachine for Global {
     }
 }
 
-struct Writers;
+struct WriteWorkload;
 
-impl Workload for Writers {
-    type Machine = Global;
-    fn machine(&self) -> Global {
-        Global
+impl Workload for WriteWorkload {
+    type Machine = GlobalCounter;
+    fn machine(&self) -> GlobalCounter {
+        GlobalCounter
     }
     fn next(&self, _client: u64, _number: u64, _random: &mut fastrand::Rng) -> Operation {
         Operation::Write { command: Bytes::from_static(b"more"), repeatable: false }
@@ -45,8 +45,8 @@ impl Workload for Writers {
 }
 
 #[test]
-fn a_machine_that_is_not_deterministic_is_told_as_that() {
-    let run = |plan: &Plan, watch| simulate(plan, Writers, watch);
+fn nondeterministic_machine_is_reported_as_unstable() {
+    let run = |plan: &Plan, watch| simulate(plan, WriteWorkload, watch);
     let outcome = Campaign { stop_at_first: true, ..Campaign::new(1, 100, 2_000) }.run(run, |_| {});
     let failure = outcome.failures.first().expect("no two machines answer the same");
     let plan = Plan::new(failure.seed, 2_000);
@@ -64,7 +64,7 @@ fn a_machine_that_is_not_deterministic_is_told_as_that() {
 }
 
 #[test]
-fn what_fails_only_once_is_told_as_that() {
+fn one_off_failure_is_reported_as_unstable() {
     let runs = AtomicU64::new(0);
     let run = |_: &Plan, _: Watch| {
         assert_ne!(runs.fetch_add(1, Ordering::Relaxed), 0, "the first time only");
@@ -78,7 +78,7 @@ fn what_fails_only_once_is_told_as_that() {
 /// The run fails in the same way while it is shrunk, and in another way when its story is
 /// recorded.
 #[test]
-fn the_story_is_of_the_run_whose_failure_is_told() {
+fn different_failure_under_tracing_is_reported_as_unstable() {
     let runs = AtomicU64::new(0);
     let run = |_: &Plan, mut watch: Watch| {
         if let Some(tell) = &mut watch.lines {

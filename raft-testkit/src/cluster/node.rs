@@ -33,13 +33,13 @@ impl fmt::Debug for Boot {
 pub(super) type Factory<S> = Rc<RefCell<dyn FnMut(&Boot) -> S>>;
 
 /// Empty while the node starts.
-type Life<S> = OnceCell<RaftHandle<Observed<S>>>;
+type HandleSlot<S> = OnceCell<RaftHandle<Observed<S>>>;
 
 pub(super) struct Node<S: StateMachine> {
     pub(super) machine: Machine,
     config: NodeConfig,
     /// Weak, so that the state machine ends with its process.
-    life: RefCell<Weak<Life<S>>>,
+    life: RefCell<Weak<HandleSlot<S>>>,
     failure: Rc<RefCell<Option<String>>>,
 }
 
@@ -51,7 +51,7 @@ impl<S: StateMachine> Node<S> {
     pub(super) fn boot(&self, factory: &Factory<S>, journal: &Journal, has_lost_power: bool) {
         self.machine.kill();
         self.failure.take();
-        let life = Rc::new(Life::new());
+        let life = Rc::new(HandleSlot::new());
         self.life.replace(Rc::downgrade(&life));
         let (config, failure) = (self.config.clone(), Rc::clone(&self.failure));
         // Its syncs take no time, because a state machine may hold a lock of `std` meanwhile.

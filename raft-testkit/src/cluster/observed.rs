@@ -34,7 +34,7 @@ pub(super) struct Records {
 }
 
 impl Records {
-    fn violate(&mut self, violation: String) {
+    fn record_violation(&mut self, violation: String) {
         tracing::error!("{violation}");
         self.violation.get_or_insert(violation);
     }
@@ -49,13 +49,16 @@ impl Journal {
         raft_env::sync::lock(&self.0)
     }
 
-    fn apply(&self, id: NodeId, own: &Record) {
+    fn record_apply(&self, id: NodeId, own: &Record) {
         let (mut records, position) = (self.records(), own.entry.position);
         let first = records.commands.entry(position.index).or_insert_with(|| own.clone()).clone();
         if first.entry != own.entry {
-            records.violate(format!("{id} applies {:?} in place of {:?}", own.entry, first.entry));
+            records.record_violation(format!(
+                "{id} applies {:?} in place of {:?}",
+                own.entry, first.entry
+            ));
         } else if first.response != own.response {
-            records.violate(format!(
+            records.record_violation(format!(
                 "{id} answers {:?} at {position} with {:?}, but the first answer was {:?}: \
                  `apply` is not deterministic, or a snapshot or a restart has changed the state",
                 own.entry.command, own.response, first.response
@@ -63,14 +66,16 @@ impl Journal {
         }
     }
 
-    pub(super) fn acknowledge(&self, id: NodeId, command: &Bytes, applied: &Applied) {
+    pub(super) fn record_ack(&self, id: NodeId, command: &Bytes, applied: &Applied) {
         let (mut records, Applied { position, response }) = (self.records(), applied);
         records.acknowledged = records.acknowledged.max(position.index);
         let is_same = |it: &Record| {
             (&it.entry.position, &it.entry.command, &it.response) == (position, command, response)
         };
         if !records.commands.get(&position.index).is_some_and(is_same) {
-            records.violate(format!("{id} acknowledges {command:?} at {position}, not as applied"));
+            records.record_violation(format!(
+                "{id} acknowledges {command:?} at {position}, not as applied"
+            ));
         }
     }
 }
@@ -100,7 +105,7 @@ impl<S> Deref for Observed<S> {
     }
 }
 
-fn delay() {
+fn random_delay() {
     raft_env::thread::sleep(Duration::from_millis(raft_env::random() % DELAY_MS_MAX));
 }
 
@@ -112,7 +117,7 @@ impl<S: StateMachine> StateMachine for Observed<S> {
 
     fn try_apply(&mut self, entry: &AppliedEntry) -> io::Result<Bytes> {
         let record = Record { entry: entry.clone(), response: self.state.try_apply(entry)? };
-        self.journal.apply(self.id, &record);
+        self.journal.record_apply(self.id, &record);
         Ok(record.response)
     }
 
@@ -127,11 +132,13 @@ impl<S: StateMachine> StateMachine for Observed<S> {
     fn snapshot(&self) -> Capture {
         let (capture, id, journal) = (self.state.snapshot(), self.id, self.journal.clone());
         Capture::new(move |to| {
-            delay();
+            random_delay();
             // In memory first, to tell an error of the capture from one of the disk.
             let mut bytes = Vec::new();
             capture.write(&mut bytes).inspect_err(|error| {
-                journal.records().violate(format!("{id} cannot write a snapshot: {error}"));
+                journal
+                    .records()
+                    .record_violation(format!("{id} cannot write a snapshot: {error}"));
             })?;
             to.write_all(&bytes)
         })
@@ -144,7 +151,7 @@ impl<S: StateMachine> StateMachine for Observed<S> {
     fn sync(&self) -> Option<SyncState> {
         let sync = self.state.sync()?;
         Some(Box::new(|| {
-            delay();
+            random_delay();
             sync()
         }))
     }

@@ -8,7 +8,7 @@ use raft_grpc::{Consistency, LogPosition, NodeId, RaftHandle, StateMachine};
 use raft_wal::sim::SimDisk;
 
 use super::observed::Record;
-use super::{Boot, Observed, PATIENCE, SimCluster, TRY_TIME};
+use super::{Boot, Observed, SimCluster, TEST_TIMEOUT, TRY_TIME};
 
 /// The view of a node's state at one moment.
 pub(super) struct Sample<T> {
@@ -29,12 +29,15 @@ impl<S: StateMachine> SimCluster<S> {
     /// If the check fails, or a member answers no linearizable read within a minute.
     #[doc(alias("assert_no_divergence", "oracle"))]
     pub async fn assert_agreement<T: PartialEq + Debug + 'static>(&self, view: fn(&S) -> T) {
-        let samples = self.fresh_samples(view).await;
-        self.compare(samples, view);
+        let samples = self.linearizable_samples(view).await;
+        self.compare_with_reference(samples, view);
     }
 
-    pub(super) async fn fresh_samples<T: 'static>(&self, view: fn(&S) -> T) -> Vec<Sample<T>> {
-        let (deadline, mut samples) = (self.world.now() + PATIENCE, Vec::new());
+    pub(super) async fn linearizable_samples<T: 'static>(
+        &self,
+        view: fn(&S) -> T,
+    ) -> Vec<Sample<T>> {
+        let (deadline, mut samples) = (self.world.now() + TEST_TIMEOUT, Vec::new());
         let acknowledged = self.journal.records().acknowledged;
         for id in self.members() {
             let sample = loop {
@@ -73,14 +76,14 @@ impl<S: StateMachine> SimCluster<S> {
 
     /// Replays the committed commands on a reference, and compares it with each sample at that
     /// position.
-    pub(super) fn compare<T: PartialEq + Debug>(
+    pub(super) fn compare_with_reference<T: PartialEq + Debug>(
         &self,
         mut samples: Vec<Sample<T>>,
         view: fn(&S) -> T,
     ) {
         self.assert_no_failure();
         samples.sort_by_key(|sample| sample.applied.index);
-        let mut reference = self.reference();
+        let mut reference = self.new_reference();
         let mut records = self.journal.records().commands.clone().into_values().peekable();
         for Sample { id, time, applied, view: seen } in samples {
             while let Some(Record { entry, response }) =
@@ -104,7 +107,7 @@ impl<S: StateMachine> SimCluster<S> {
         }
     }
 
-    fn reference(&self) -> S {
+    fn new_reference(&self) -> S {
         let number = self.journal.records().references;
         self.journal.records().references += 1;
         let id = NodeId::new(u64::MAX - number).expect("it is not zero");

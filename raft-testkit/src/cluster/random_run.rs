@@ -16,7 +16,7 @@ use crate::Link;
 const CLIENTS: u64 = 4;
 
 /// Short, so that the clients do not all wait at the one node that has a fault.
-const CLIENT_PATIENCE: Duration = Duration::from_millis(250);
+const CLIENT_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// One of the concurrent clients of [`SimCluster::run_with_faults`]. It sends each request to a
 /// random member after a short pause, and gives it up after 250 ms.
@@ -66,7 +66,7 @@ impl<S: StateMachine> Client<'_, S> {
 
     async fn request<T>(&self, request: impl AsyncFnOnce(NodeId) -> T) -> Option<T> {
         self.cluster.sleep_ms(1..20).await;
-        self.cluster.world.timeout(CLIENT_PATIENCE, request(self.cluster.any_member())).await
+        self.cluster.world.timeout(CLIENT_TIMEOUT, request(self.cluster.random_member())).await
     }
 }
 
@@ -101,8 +101,8 @@ impl<S: StateMachine> SimCluster<S> {
         let Either::Left(((mut samples, ()), _)) = select(faults, clients).await else {
             unreachable!("the clients never end")
         };
-        samples.extend(self.fresh_samples(view).await);
-        self.compare(samples, view);
+        samples.extend(self.linearizable_samples(view).await);
+        self.compare_with_reference(samples, view);
         assert!(self.journal.records().acknowledged > before, "no command was acknowledged");
     }
 
@@ -114,7 +114,7 @@ impl<S: StateMachine> SimCluster<S> {
             self.sleep_ms(100..400).await;
             for id in self.members() {
                 let reading = self.sample(id, Consistency::Stale, view);
-                samples.extend(self.world.timeout(CLIENT_PATIENCE, reading).await.flatten());
+                samples.extend(self.world.timeout(CLIENT_TIMEOUT, reading).await.flatten());
             }
             for _ in 0..self.random(1..4) {
                 self.inject_fault().await;
@@ -128,7 +128,7 @@ impl<S: StateMachine> SimCluster<S> {
     async fn inject_fault(&self) {
         self.assert_no_failure(); // A restart would clear it.
         let leader = self.find_leader().filter(|_| self.random(0..4) == 0);
-        let id = leader.unwrap_or_else(|| self.any_member());
+        let id = leader.unwrap_or_else(|| self.random_member());
         let machine = self.machine(id);
         match self.random(0..14) {
             0 | 1 => self.crash(id),
@@ -137,7 +137,7 @@ impl<S: StateMachine> SimCluster<S> {
                 let snapshot = || self.status(id).map(|status| status.raft.snapshot);
                 let before = snapshot();
                 let taken = self.world.until(|| snapshot() != before);
-                self.world.timeout(CLIENT_PATIENCE, taken).await;
+                self.world.timeout(CLIENT_TIMEOUT, taken).await;
                 self.crash(id);
             }
             5 => self.members().into_iter().for_each(|id| self.crash(id)),
@@ -148,7 +148,7 @@ impl<S: StateMachine> SimCluster<S> {
             7 => self.restart(id),
             8 | 9 => self.isolate(id),
             10 => {
-                let to = self.machine(self.any_member());
+                let to = self.machine(self.random_member());
                 tracing::info!("nothing gets from {id} to {to:?}");
                 self.world.set_link(&machine, &to, Link::CUT);
             }
@@ -171,7 +171,7 @@ impl<S: StateMachine> SimCluster<S> {
     async fn replace_member(&self, within: Duration) {
         if self.random(0..2) == 0 {
             self.sleep_ms(0..within.as_millis() as u64 / 2 + 1).await;
-            let old = self.any_member();
+            let old = self.random_member();
             self.add_member().await;
             self.remove_member(old).await;
         }
@@ -181,7 +181,7 @@ impl<S: StateMachine> SimCluster<S> {
         fastrand::Rng::with_seed(self.world.random()).u64(range)
     }
 
-    fn any_member(&self) -> NodeId {
+    fn random_member(&self) -> NodeId {
         let members = self.members();
         members[self.random(0..members.len() as u64) as usize]
     }

@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use raft_grpc::{Consistency, NotApplied, ProposeError, ReadError};
 
-use crate::harness::{Cluster, id, simulate, until, wait_for, world};
+use crate::harness::{Cluster, id, simulate, wait_for, wait_until, world};
 
 /// With their own election timeouts the other nodes would wait for `PATIENT`.
 #[test]
-fn a_leader_whose_process_has_ended_is_not_waited_for() {
+fn leader_process_exit_triggers_election_before_timeout() {
     simulate(|| {
         const PATIENT: Duration = Duration::from_secs(8);
         let mut cluster = Cluster::new(3);
@@ -31,17 +31,17 @@ fn a_leader_whose_process_has_ended_is_not_waited_for() {
 }
 
 #[test]
-fn without_a_majority_nothing_is_promised() {
+fn node_without_quorum_serves_only_stale_reads() {
     simulate(|| {
         let mut cluster = Cluster::new(3);
         cluster.start(1);
         let handle = cluster.node(1);
         let short = Duration::from_millis(300);
-        let write = handle.within(short).propose(1);
+        let write = handle.with_timeout(short).propose(1);
         assert_eq!(write, Err(NotApplied::NoLeader.into()));
-        let read = handle.within(short).read(Consistency::Linearizable);
+        let read = handle.with_timeout(short).read(Consistency::Linearizable);
         assert_eq!(read.err(), Some(ReadError::NoLeader));
-        let read = handle.within(short).read(Consistency::Stale);
+        let read = handle.with_timeout(short).read(Consistency::Stale);
         assert_eq!(read.expect("the local state is there"), 0);
         cluster.start(2);
         assert_eq!(cluster.propose(1, 1), Ok(1), "the write that was not applied never is");
@@ -49,27 +49,27 @@ fn without_a_majority_nothing_is_promised() {
 }
 
 #[test]
-fn a_leader_cut_off_from_its_majority_does_not_answer_as_one() {
+fn leader_without_quorum_fails_reads_and_writes() {
     simulate(|| {
         let mut cluster = Cluster::started(3);
         let leader = cluster.leader();
         cluster.propose(leader, 1).expect("nothing is broken");
-        for number in cluster.running() {
+        for number in cluster.running_nodes() {
             if number != leader {
                 cluster.kill(number);
             }
         }
         let handle = cluster.node(leader);
         let short = Duration::from_millis(1500);
-        let read = handle.within(short).read(Consistency::Linearizable);
+        let read = handle.with_timeout(short).read(Consistency::Linearizable);
         assert!(matches!(read.err(), Some(ReadError::NoLeader | ReadError::Timeout)));
-        let write = handle.within(short).propose(1);
+        let write = handle.with_timeout(short).propose(1);
         assert!(write.is_err(), "{write:?}");
     });
 }
 
 #[test]
-fn unsent_proposal_at_a_follower_reaches_the_new_leader() {
+fn unsent_proposal_at_follower_reaches_new_leader() {
     simulate(|| {
         let mut cluster = Cluster::started(3);
         let leader = cluster.leader();
@@ -91,7 +91,7 @@ fn unsent_proposal_at_a_follower_reaches_the_new_leader() {
 }
 
 #[test]
-fn status_names_the_leader_and_the_reachable_peers() {
+fn leader_status_shows_peer_connectivity_and_progress() {
     simulate(|| {
         let mut cluster = Cluster::started(3);
         let leader = cluster.leader();
@@ -109,7 +109,7 @@ fn status_names_the_leader_and_the_reachable_peers() {
 
         let lost = cluster.follower();
         cluster.kill(lost);
-        until("the loss to show", || {
+        wait_until("the loss to show", || {
             let status = cluster.node(leader).status();
             let link = status.peers.iter().find(|peer| peer.id == id(lost));
             let progress = status.raft.peers.iter().find(|peer| peer.id == id(lost));

@@ -7,12 +7,14 @@ use std::time::Duration;
 use bytes::Bytes;
 use raft_grpc::{Consistency, NotApplied, StartError};
 
-use crate::harness::{Cluster, Counter, Hosted, Node, finish, id, number_command, simulate, until};
+use crate::harness::{
+    Cluster, Counter, Node, RunningHost, block_on, id, number_command, simulate, wait_until,
+};
 
 /// Three hosts that run the groups 1 and 2.
 struct Hosts {
     machines: Cluster,
-    running: BTreeMap<usize, (Hosted, [Node; 2])>,
+    running: BTreeMap<usize, (RunningHost, [Node; 2])>,
 }
 
 impl Hosts {
@@ -23,12 +25,12 @@ impl Hosts {
     }
 
     fn restart(&mut self, number: usize) {
-        let host = Hosted::start(&self.machines, number);
-        let groups = [1, 2].map(|group| host.run(group));
+        let host = RunningHost::start(&self.machines, number);
+        let groups = [1, 2].map(|group| host.start_group(group));
         self.running.insert(number, (host, groups));
     }
 
-    fn take(&mut self, number: usize) -> Hosted {
+    fn take(&mut self, number: usize) -> RunningHost {
         self.running.remove(&number).expect("it runs").0
     }
 
@@ -37,9 +39,9 @@ impl Hosts {
     }
 
     /// Makes these nodes the leaders of the first and the second group.
-    fn lead(&self, leaders: [usize; 2]) {
+    fn set_leaders(&self, leaders: [usize; 2]) {
         for (group, leader) in leaders.into_iter().enumerate() {
-            lead(self.group(1, group), leader);
+            make_leader(self.group(1, group), leader);
         }
     }
 
@@ -52,7 +54,7 @@ impl Hosts {
         };
         let nodes = (0..clients).flat_map(|client| &self.running[&(1 + client % 3)].1);
         let tasks: Vec<_> = nodes.map(|node| node.spawn(write)).collect();
-        tasks.into_iter().for_each(finish);
+        tasks.into_iter().for_each(block_on);
     }
 
     fn add(&self, number: usize, group: usize, addend: u64) -> u64 {
@@ -70,30 +72,30 @@ impl Hosts {
     }
 }
 
-fn lead(group: &Node, leader: usize) {
+fn make_leader(group: &Node, leader: usize) {
     // Refused during an election, or while the target lags.
-    until("a leader of choice", || group.transfer_leadership(id(leader)) == Ok(id(leader)));
-    until("the node to know it", || group.handle.leader() == Some(id(leader)));
+    wait_until("a leader of choice", || group.transfer_leadership(id(leader)) == Ok(id(leader)));
+    wait_until("the node to know it", || group.handle.leader() == Some(id(leader)));
 }
 
 /// The syncs of the shared disk, the syncs that the groups requested, and their batches.
-fn syncs((host, groups): &(Hosted, [Node; 2])) -> [u64; 3] {
+fn sync_counts((host, groups): &(RunningHost, [Node; 2])) -> [u64; 3] {
     let batches = groups.iter().map(|group| group.status().log.stats.batches).sum();
     let stats = host.disk_stats();
     [stats.syncs, stats.requests, batches]
 }
 
 #[test]
-fn two_groups_with_leaders_of_their_own_share_connections_and_syncs() {
+fn groups_with_different_leaders_share_links_and_syncs() {
     simulate(|| {
         let cluster = Hosts::start();
-        cluster.lead([1, 2]);
-        let before: Vec<_> = cluster.running.values().map(syncs).collect();
+        cluster.set_leaders([1, 2]);
+        let before: Vec<_> = cluster.running.values().map(sync_counts).collect();
         cluster.write_to_both(24, 20);
         assert_eq!(cluster.sums(), [24 * 20; 2]);
         let mut are_shared = false;
         for (node, before) in cluster.running.values().zip(before) {
-            let after = syncs(node);
+            let after = sync_counts(node);
             let [syncs, wanted, batches] = std::array::from_fn(|at| after[at] - before[at]);
             // The number of batches is a published copy, and slightly old.
             assert!(wanted > batches / 2, "batches go past the disk that all groups share");
@@ -113,10 +115,10 @@ fn two_groups_with_leaders_of_their_own_share_connections_and_syncs() {
 }
 
 #[test]
-fn both_groups_come_back_and_go_on_without_a_node() {
+fn both_groups_survive_node_restarts_and_crashes() {
     simulate(|| {
         let mut cluster = Hosts::start();
-        cluster.lead([1, 2]);
+        cluster.set_leaders([1, 2]);
         cluster.write_to_both(4, 25);
         for number in [3, 1] {
             cluster.take(number).stop();
@@ -126,7 +128,7 @@ fn both_groups_come_back_and_go_on_without_a_node() {
         assert_eq!(cluster.sums(), [102, 100]);
 
         // Kills the leader of both groups.
-        cluster.lead([2, 2]);
+        cluster.set_leaders([2, 2]);
         cluster.take(2).kill();
         assert_eq!([cluster.add(1, 0, 3), cluster.add(3, 1, 5)], [105, 105]);
         cluster.restart(2);
@@ -142,42 +144,44 @@ fn both_groups_come_back_and_go_on_without_a_node() {
 }
 
 #[test]
-fn a_group_that_runs_nowhere_else_harms_nobody_and_runs_once() {
+fn group_on_one_host_starts_once_and_disturbs_no_other() {
     simulate(|| {
         let cluster = Hosts::start();
         let (first, _) = &cluster.running[&1];
-        assert!(matches!(first.try_run(1), Err(StartError::GroupRuns(group)) if group.0 == 1));
-        let lonely = first.run(9);
+        assert!(
+            matches!(first.try_start_group(1), Err(StartError::GroupRuns(group)) if group.0 == 1)
+        );
+        let lonely = first.start_group(9);
         cluster.write_to_both(3, 20);
         let short = Duration::from_millis(300);
-        let refused = lonely.within(short).propose(1);
+        let refused = lonely.with_timeout(short).propose(1);
         assert!(refused.expect_err("nobody votes for it").is_retry_safe());
         assert_eq!(cluster.sums(), [60, 60]);
 
         // A group can be stopped alone and started again.
         lonely.shutdown();
-        first.run(9);
+        first.start_group(9);
         assert_eq!(cluster.add(1, 0, 1), 61);
     });
 }
 
 /// All groups share one stream for the proposals forwarded to a node.
 #[test]
-fn a_group_that_answers_nobody_leaves_the_others_their_share_of_the_way_to_the_leader() {
+fn stuck_group_does_not_starve_forwarding_of_others() {
     simulate(|| {
         let cluster = Hosts::start();
-        cluster.lead([2, 2]);
-        let stuck: Vec<_> = cluster.running.values().map(|(host, _)| host.run(7)).collect();
-        lead(&stuck[0], 2);
+        cluster.set_leaders([2, 2]);
+        let stuck: Vec<_> = cluster.running.values().map(|(host, _)| host.start_group(7)).collect();
+        make_leader(&stuck[0], 2);
         let block_apply: Vec<_> = stuck.iter().map(Node::block_apply).collect();
         let mut waiting: Vec<_> = (0..20_000).map(|_| stuck[0].submit(Bytes::new())).collect();
         // Once a proposal is refused, the group has used its whole share.
-        assert_eq!(waiting.pop().map(finish), Some(Err(NotApplied::Busy.into())));
+        assert_eq!(waiting.pop().map(block_on), Some(Err(NotApplied::Busy.into())));
         for _ in 0..20 {
             cluster.add(1, 0, 1);
         }
         drop(block_apply);
-        for error in waiting.into_iter().map(finish).filter_map(Result::err) {
+        for error in waiting.into_iter().map(block_on).filter_map(Result::err) {
             assert_eq!(error, NotApplied::Busy.into());
         }
     });

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use raft_grpc::{Lag, LogIndex, OrderError};
 
-use crate::harness::{Cluster, id, simulate, until, world};
+use crate::harness::{Cluster, id, simulate, wait_until, world};
 
 /// Longer than an election after the loss of a leader, and much shorter than waiting for a node
 /// that never gets ready.
@@ -14,29 +14,31 @@ const SOON: Duration = Duration::from_secs(5);
 
 /// Runs `during` with the leader, a follower, and a node that cannot restore its snapshot before
 /// `during` returns.
-fn while_one_loads(during: impl FnOnce(&mut Cluster, [usize; 3])) -> Cluster {
-    let mut cluster = Cluster::forgetful(3).start_all();
-    cluster.node(1).count(100);
+fn with_restoring_node(during: impl FnOnce(&mut Cluster, [usize; 3])) -> Cluster {
+    let mut cluster = Cluster::compacting(3).start_all();
+    cluster.node(1).increment(100);
     let loading = cluster.follower();
     cluster.kill(loading);
     let leader = cluster.leader();
-    cluster.node(leader).count(1_000);
-    until("the leader to let go of what is missed", || cluster.base(leader) > LogIndex(600));
+    cluster.node(leader).increment(1_000);
+    wait_until("the leader to let go of what is missed", || {
+        cluster.log_base(leader) > LogIndex(600)
+    });
     let gate = Arc::clone(&cluster.gate);
     let closed = gate.lock().expect("nobody panicked");
     cluster.start(loading);
-    until("the snapshot to be there", || !cluster.node(loading).status().raft.loaded);
+    wait_until("the snapshot to be there", || !cluster.node(loading).status().raft.loaded);
     during(&mut cluster, [leader, 6 - leader - loading, loading]);
     drop(closed);
     cluster
 }
 
 #[test]
-fn leadership_goes_to_a_node_that_loads_only_when_its_state_is_there() {
+fn transfer_to_restoring_node_is_refused_until_restored() {
     simulate(|| {
-        let cluster = while_one_loads(|cluster, [leader, _, loading]| {
+        let cluster = with_restoring_node(|cluster, [leader, _, loading]| {
             let soon = Duration::from_millis(300);
-            let refused = cluster.node(leader).within(soon).transfer_leadership(id(loading));
+            let refused = cluster.node(leader).with_timeout(soon).transfer_leadership(id(loading));
             let is_loading =
                 |lag: &Lag| matches!(lag, Lag::Loading { applied, commit } if applied < commit);
             assert!(
@@ -54,10 +56,10 @@ fn leadership_goes_to_a_node_that_loads_only_when_its_state_is_there() {
 }
 
 #[test]
-fn a_leader_that_stops_or_dies_is_followed_by_a_node_that_is_ready() {
+fn failover_prefers_ready_node_over_restoring_one() {
     for dies in [false, true] {
         simulate(move || {
-            let cluster = while_one_loads(|cluster, [leader, ready, _]| {
+            let cluster = with_restoring_node(|cluster, [leader, ready, _]| {
                 let ended = world().now();
                 if !dies {
                     cluster.node(leader).shutdown();

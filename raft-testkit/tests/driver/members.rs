@@ -8,46 +8,48 @@ use raft_grpc::{
 };
 use raft_testkit::Link;
 
-use crate::harness::{Cluster, Node, PATIENCE, id, lines_with, simulate, until, wait_for, world};
+use crate::harness::{
+    Cluster, Node, TEST_TIMEOUT, count_lines_with, id, simulate, wait_for, wait_until, world,
+};
 
 /// A cluster of three, and the configuration of a fourth node that can join it.
-fn three_and_one() -> Cluster {
+fn cluster_with_joiner() -> Cluster {
     let mut cluster = Cluster::started(3);
     cluster.add_joining(4);
     cluster
 }
 
 /// The same with the fourth node as a learner, after one command.
-fn three_and_a_learner() -> Cluster {
-    let mut cluster = three_and_one();
+fn cluster_with_learner() -> Cluster {
+    let mut cluster = cluster_with_joiner();
     cluster.propose(1, 1).expect("nothing is broken");
     let there = cluster.address(4);
     cluster.start(4);
-    cluster.leading().add_member(id(4), &there).expect("it is added");
+    cluster.leader_node().add_member(id(4), &there).expect("it is added");
     cluster
 }
 
 fn voters(cluster: &Cluster) -> Vec<u64> {
-    let membership = cluster.leading().status().raft.membership;
+    let membership = cluster.leader_node().status().raft.membership;
     membership.voters().iter().map(|id| id.get()).collect()
 }
 
 #[test]
-fn a_node_joins_catches_up_votes_and_another_one_goes() {
+fn add_promote_and_remove_are_effective_and_idempotent() {
     simulate(|| {
-        let mut cluster = three_and_one();
-        cluster.node(1).count(100);
+        let mut cluster = cluster_with_joiner();
+        cluster.node(1).increment(100);
         let there = cluster.address(4);
-        cluster.leading().add_member(id(4), &there).expect("it is added");
-        cluster.leading().add_member(id(4), &there).expect("adding it again changes nothing");
+        cluster.leader_node().add_member(id(4), &there).expect("it is added");
+        cluster.leader_node().add_member(id(4), &there).expect("adding it again changes nothing");
         cluster.start(4);
-        cluster.leading().promote(id(4)).expect("it is promoted");
-        cluster.leading().promote(id(4)).expect("promoting it again changes nothing");
+        cluster.leader_node().promote(id(4)).expect("it is promoted");
+        cluster.leader_node().promote(id(4)).expect("promoting it again changes nothing");
         assert_eq!(voters(&cluster), [1, 2, 3, 4]);
-        cluster.leading().remove_member(id(1)).expect("it is removed");
+        cluster.leader_node().remove_member(id(1)).expect("it is removed");
         cluster.kill(1);
         assert_eq!(voters(&cluster), [2, 3, 4]);
-        cluster.leading().remove_member(id(1)).expect("removing it again changes nothing");
+        cluster.leader_node().remove_member(id(1)).expect("removing it again changes nothing");
         // Two of three voters are needed, so the new node must vote and store entries.
         cluster.kill(2);
         assert_eq!(cluster.propose(4, 1), Ok(101));
@@ -56,26 +58,26 @@ fn a_node_joins_catches_up_votes_and_another_one_goes() {
 }
 
 #[test]
-fn all_voters_are_replaced_in_one_change() {
+fn set_voters_replaces_voters_in_one_change() {
     simulate(|| {
-        let mut cluster = three_and_a_learner();
+        let mut cluster = cluster_with_learner();
         let set = |at: Node| at.call(async |it, time| it.set_voters(&[2, 4].map(id), time).await);
-        set(cluster.leading()).expect("the new voter has caught up");
+        set(cluster.leader_node()).expect("the new voter has caught up");
         cluster.kill(1);
         cluster.kill(3);
         assert_eq!(voters(&cluster), [2, 4]);
-        set(cluster.leading()).expect("again, it changes nothing");
+        set(cluster.leader_node()).expect("again, it changes nothing");
         assert_eq!(cluster.propose(4, 1), Ok(2));
     });
 }
 
 #[test]
-fn whoever_starts_again_finds_the_others_where_they_are_now() {
+fn restarted_node_finds_peers_at_current_addresses() {
     simulate(|| {
-        let mut cluster = three_and_a_learner();
-        cluster.leading().promote(id(4)).expect("it is promoted");
+        let mut cluster = cluster_with_learner();
+        cluster.leader_node().promote(id(4)).expect("it is promoted");
         for number in [1, 2] {
-            cluster.leading().remove_member(id(number)).expect("it is removed");
+            cluster.leader_node().remove_member(id(number)).expect("it is removed");
             cluster.kill(number);
         }
         assert_eq!(voters(&cluster), [3, 4]);
@@ -87,7 +89,7 @@ fn whoever_starts_again_finds_the_others_where_they_are_now() {
         assert_eq!(cluster.propose(3, 1), Ok(2));
         // A node that has moved sends its new address to the others.
         cluster.kill(4);
-        let listen = cluster.relocate(4);
+        let listen = cluster.change_port(4);
         cluster.configs[3].advertise = Some(listen.to_string());
         cluster.start(4);
         assert_eq!(cluster.propose(4, 1), Ok(3));
@@ -96,9 +98,9 @@ fn whoever_starts_again_finds_the_others_where_they_are_now() {
 }
 
 #[test]
-fn every_order_can_be_given_at_a_follower() {
+fn follower_forwards_admin_requests_to_leader() {
     simulate(|| {
-        let mut cluster = three_and_one();
+        let mut cluster = cluster_with_joiner();
         cluster.propose(1, 1).expect("nothing is broken");
         let there = cluster.address(4);
         let leader = cluster.leader();
@@ -107,7 +109,7 @@ fn every_order_can_be_given_at_a_follower() {
         cluster.start(4);
         at.call(async move |at, time| at.add_member_with_note(id(4), &there, "a note", time).await)
             .expect("it is added");
-        until("all to hear of it", || {
+        wait_until("all to hear of it", || {
             (1..=3).all(|number| cluster.node(number).handle.addresses().contains_key(&id(4)))
         });
         at.promote(id(4)).expect("it is promoted");
@@ -125,32 +127,32 @@ fn every_order_can_be_given_at_a_follower() {
 }
 
 #[test]
-fn a_follower_tells_the_leaders_reasons() {
+fn follower_returns_refusal_reason_of_leader() {
     simulate(|| {
         let cluster = Cluster::started(3);
         cluster.propose(1, 1).expect("nothing is broken");
         let soon = Duration::from_millis(300);
         for number in [cluster.leader(), cluster.follower()] {
             let at = cluster.node(number);
-            let refused = at.within(soon).promote(id(9));
+            let refused = at.with_timeout(soon).promote(id(9));
             assert_eq!(refused, Err(OrderError::NotAMember(id(9))));
-            let refused = at.within(soon).transfer_leadership(id(9));
+            let refused = at.with_timeout(soon).transfer_leadership(id(9));
             assert_eq!(refused, Err(OrderError::Transfer(TransferRefusal::NotAVoter)));
-            let refused = at.within(soon).add_member(id(9), "no port");
+            let refused = at.with_timeout(soon).add_member(id(9), "no port");
             assert_eq!(refused, Err(OrderError::BadAddress("no port".into())));
-            assert_eq!(at.within(soon).remove_member(id(9)), Ok(()), "it is none");
+            assert_eq!(at.with_timeout(soon).remove_member(id(9)), Ok(()), "it is none");
         }
         assert_eq!(voters(&cluster), [1, 2, 3]);
     });
 }
 
 #[test]
-fn without_a_leader_an_order_ends_when_its_time_is_up() {
+fn admin_request_without_leader_fails_at_deadline() {
     simulate(|| {
         let mut cluster = Cluster::new(3);
         cluster.start(1);
         let at = cluster.node(1);
-        let refused = at.within(Duration::from_millis(300)).remove_member(id(2));
+        let refused = at.with_timeout(Duration::from_millis(300)).remove_member(id(2));
         assert_eq!(refused, Err(OrderError::NotLeader { leader: None }));
     });
 }
@@ -158,12 +160,12 @@ fn without_a_leader_an_order_ends_when_its_time_is_up() {
 /// This must hold even if the promotion follows at once: the current status of the learner counts,
 /// not the last published one.
 #[test]
-fn a_learner_that_has_not_caught_up_is_not_promoted() {
+fn lagging_learner_is_not_promoted() {
     simulate(|| {
-        let cluster = three_and_one();
+        let cluster = cluster_with_joiner();
         cluster.propose(1, 1).expect("nothing is broken");
         let there = cluster.address(4);
-        let ends = cluster.leading().call(async move |at, timeout| {
+        let ends = cluster.leader_node().call(async move |at, timeout| {
             at.add_member(id(4), &there, timeout).await.expect("it is added");
             at.promote(id(4), Duration::from_millis(300)).await
         });
@@ -173,22 +175,22 @@ fn a_learner_that_has_not_caught_up_is_not_promoted() {
 }
 
 #[test]
-fn leadership_goes_where_it_is_told_to_go() {
+fn leadership_transfer_elects_requested_target() {
     simulate(|| {
         let cluster = Cluster::started(3);
         cluster.propose(1, 1).expect("nothing is broken");
         let to = cluster.follower();
-        let leads = cluster.leading().transfer_leadership(id(to));
+        let leads = cluster.leader_node().transfer_leadership(id(to));
         assert_eq!(leads, Ok(id(to)));
         assert_eq!(cluster.leader(), to);
-        let again = cluster.leading().transfer_leadership(id(to));
+        let again = cluster.leader_node().transfer_leadership(id(to));
         assert_eq!(again, Ok(id(to)), "it leads already");
         assert_eq!(cluster.propose(2, 1), Ok(2));
     });
 }
 
 #[test]
-fn a_snapshot_is_cut_when_asked_for() {
+fn requested_snapshot_is_taken_and_used_at_restart() {
     simulate(|| {
         let mut cluster = Cluster::started(3);
         for _ in 0..10 {
@@ -211,23 +213,23 @@ fn a_snapshot_is_cut_when_asked_for() {
 }
 
 #[test]
-fn a_voter_that_lost_its_directory_is_not_let_in_until_it_is_added_anew() {
+fn wiped_voter_is_refused_until_removed_and_added() {
     simulate(|| {
         let mut cluster = Cluster::started(3);
         cluster.propose(1, 1).expect("nothing is broken");
-        cluster.until_named();
+        cluster.wait_for_cluster_id();
         let wiped = cluster.follower();
         cluster.kill(wiped);
-        let at = cluster.leading();
+        let at = cluster.leader_node();
         cluster.machine(wiped).wipe();
         let there = cluster.address(wiped);
         cluster.start(wiped);
-        cluster.until_joining(wiped, Joining::Replacement);
+        cluster.wait_until_joining(wiped, Joining::Replacement);
         let number = id(wiped);
         let refused = Err(OrderError::LostDirectory(number));
         assert_eq!(at.add_member(number, &there), refused);
         assert_eq!(at.promote(number), refused);
-        assert!(lines_with(&["refused a peer", "came back with another data directory"]) > 0);
+        assert!(count_lines_with(&["refused a peer", "came back with another data directory"]) > 0);
         at.remove_member(number).expect("it is removed");
         at.add_member(number, &there).expect("it is added");
         at.promote(number).expect("it is promoted");
@@ -237,31 +239,31 @@ fn a_voter_that_lost_its_directory_is_not_let_in_until_it_is_added_anew() {
 }
 
 #[test]
-fn a_node_that_was_removed_says_so_at_once() {
+fn removed_node_fails_requests_immediately() {
     simulate(|| {
         let mut cluster = Cluster::started(3);
         cluster.propose(1, 1).expect("nothing is broken");
         let remove = |cluster: &Cluster, gone| {
-            cluster.leading().remove_member(id(gone)).expect("it is removed");
+            cluster.leader_node().remove_member(id(gone)).expect("it is removed");
         };
-        cluster.until_named();
+        cluster.wait_for_cluster_id();
         // A node that was down learns of its removal when the others refuse it.
         let away = cluster.follower();
         cluster.kill(away);
         remove(&cluster, away);
         cluster.start(away);
-        says_that_it_was_removed(&cluster, away);
+        assert_not_a_member(&cluster, away);
         cluster.kill(away);
         // A running node has its removal in its log.
         let gone = cluster.follower();
         remove(&cluster, gone);
         let read = || cluster.node(gone).read(Consistency::Linearizable).err();
         assert_eq!(wait_for("an error", read), ReadError::NotAMember);
-        says_that_it_was_removed(&cluster, gone);
+        assert_not_a_member(&cluster, gone);
     });
 }
 
-fn says_that_it_was_removed(cluster: &Cluster, number: usize) {
+fn assert_not_a_member(cluster: &Cluster, number: usize) {
     let at = cluster.node(number);
     let refuses = || {
         let proposed = at.propose(1);
@@ -278,11 +280,11 @@ fn says_that_it_was_removed(cluster: &Cluster, number: usize) {
 
 /// The service takes writes without a cluster id only during an upgrade.
 #[test]
-fn new_cluster_without_an_id_awaits_no_upgrade() {
+fn new_cluster_without_id_awaits_no_upgrade() {
     simulate(|| {
         let cluster = Cluster::started(3);
         let mut has_led_without_id = false;
-        until("the cluster's id", || {
+        wait_until("the cluster's id", || {
             let all: Vec<_> = (1..=3).map(|number| cluster.node(number).status()).collect();
             assert!(all.iter().all(|it| it.awaits_upgrade.is_none()));
             has_led_without_id |=
@@ -295,20 +297,20 @@ fn new_cluster_without_an_id_awaits_no_upgrade() {
 
 /// A voter whose directory the log does not name never votes.
 #[test]
-fn learner_that_connected_before_the_next_leader_knew_it_is_promoted_with_its_directory() {
+fn promotion_by_next_leader_records_learner_directory() {
     simulate(|| {
         let slow = |it: &mut NodeConfig| it.election_timeout = Duration::from_secs(2);
-        let mut cluster = Cluster::new(3).with(slow).start_all();
+        let mut cluster = Cluster::new(3).with_config(slow).start_all();
         cluster.add_joining(4);
-        cluster.until_named();
+        cluster.wait_for_cluster_id();
         cluster.start(4);
         let (leader, next, there) = (cluster.leader(), cluster.follower(), cluster.address(4));
         let delay = Link::delayed(Duration::from_millis(500));
         cluster.set_links(delay, |from, to| from == leader && to != 4);
         let _adding = cluster
             .node(leader)
-            .spawn(async move |node| node.add_member(id(4), &there, PATIENCE).await);
-        until("the learner to call", || {
+            .spawn(async move |node| node.add_member(id(4), &there, TEST_TIMEOUT).await);
+        wait_until("the learner to call", || {
             cluster.node(4).status().peers.iter().any(|it| it.id == id(next) && it.connected)
         });
         cluster.node(leader).transfer_leadership(id(next)).expect("it hands over");
@@ -318,16 +320,16 @@ fn learner_that_connected_before_the_next_leader_knew_it_is_promoted_with_its_di
 }
 
 #[test]
-fn removal_that_arrives_after_the_replacement_is_refused() {
+fn stale_conditional_removal_is_refused() {
     simulate(|| {
-        let cluster = three_and_a_learner();
-        cluster.leading().promote(id(4)).expect("it is promoted");
+        let cluster = cluster_with_learner();
+        cluster.leader_node().promote(id(4)).expect("it is promoted");
         let remove_as_of = |index| {
             let forwarder = cluster.node(cluster.follower());
             forwarder
                 .call(async move |node, time| node.remove_member_as_of(id(4), index, time).await)
         };
-        let actual = cluster.leading().status().raft.membership_index;
+        let actual = cluster.leader_node().status().raft.membership_index;
         let late = remove_as_of(LogIndex(actual.0 - 1));
         assert_eq!(late, Err(ChangeRefusal::Stale { actual }.into()));
         assert_eq!(remove_as_of(actual), Ok(()));

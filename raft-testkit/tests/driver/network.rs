@@ -5,10 +5,10 @@ use std::time::Duration;
 use raft_grpc::{Consistency, NotApplied, Unknown};
 use raft_testkit::Link;
 
-use crate::harness::{Cluster, finish, id, number_command, simulate, until, world};
+use crate::harness::{Cluster, block_on, id, number_command, simulate, wait_until, world};
 
 #[test]
-fn a_peer_that_accepts_and_says_nothing_delays_nobody() {
+fn black_hole_peer_does_not_delay_cluster() {
     simulate(|| {
         let mut cluster = Cluster::new(3);
         // The system completes the connections, but no process reads from them.
@@ -19,8 +19,8 @@ fn a_peer_that_accepts_and_says_nothing_delays_nobody() {
         cluster.machine(3).spawn(black_hole);
         cluster.start(1);
         cluster.start(2);
-        cluster.node(1).count(200);
-        let leader = cluster.leading();
+        cluster.node(1).increment(200);
+        let leader = cluster.leader_node();
         let links = leader.status().peers;
         let link = links.iter().find(|link| link.id == id(3)).expect("it is a member");
         assert!(!link.connected && link.dropped > 0, "{link:?}");
@@ -31,7 +31,7 @@ fn a_peer_that_accepts_and_says_nothing_delays_nobody() {
 }
 
 #[test]
-fn a_half_open_connection_is_noticed_and_replaced() {
+fn half_open_connection_is_detected_and_replaced() {
     simulate(|| {
         let cluster = Cluster::started(3);
         cluster.propose(1, 1).expect("nothing is broken");
@@ -39,15 +39,15 @@ fn a_half_open_connection_is_noticed_and_replaced() {
             let links = cluster.node(number).status().peers;
             links.iter().any(|link| link.id == id(3) && link.connected)
         };
-        until("the links", || is_connected(&cluster, 1) && is_connected(&cluster, 2));
+        wait_until("the links", || is_connected(&cluster, 1) && is_connected(&cluster, 2));
         cluster.isolate(3);
-        until("the loss to be noticed", || {
+        wait_until("the loss to be noticed", || {
             assert!(!cluster.node(1).status().peers.iter().any(|link| link.stalled), "it is gone");
             !is_connected(&cluster, 1) && !is_connected(&cluster, 2)
         });
         assert_eq!(cluster.propose(1, 1), Ok(2), "two are a majority");
         world().heal();
-        until("new links", || is_connected(&cluster, 1) && is_connected(&cluster, 2));
+        wait_until("new links", || is_connected(&cluster, 1) && is_connected(&cluster, 2));
         assert_eq!(cluster.agreed_state(), (2, 2));
     });
 }
@@ -63,12 +63,12 @@ fn overwritten_proposal_is_answered_as_not_applied() {
         let old = cluster.leader();
         cluster.isolate(old);
         let waiting = cluster.node(old).submit(number_command(10));
-        let new = cluster.successor(old);
+        let new = cluster.wait_for_new_leader(old);
         for sum in [101, 201, 301] {
             assert_eq!(cluster.propose(new, 100), Ok(sum));
         }
         world().heal();
-        assert_eq!(finish(waiting).err(), Some(NotApplied::Superseded.into()));
+        assert_eq!(block_on(waiting).err(), Some(NotApplied::Superseded.into()));
         assert_eq!(cluster.agreed_state(), (301, 4));
     });
 }
@@ -76,7 +76,7 @@ fn overwritten_proposal_is_answered_as_not_applied() {
 /// A command that was sent to the leader may be applied even if the connection breaks before the
 /// answer arrives: the caller must not get "not applied", and the command must not be resent.
 #[test]
-fn forwarded_proposal_on_a_broken_connection_is_unknown() {
+fn forwarded_proposal_on_broken_link_has_unknown_outcome() {
     simulate(|| {
         let cluster = Cluster::started(3);
         let leader = cluster.leader();
@@ -91,18 +91,19 @@ fn forwarded_proposal_on_a_broken_connection_is_unknown() {
 }
 
 /// A cluster whose leader has a lease, if there are leases.
-fn with_leases(clock_drift_ppm: Option<u32>) -> Cluster {
-    let cluster = Cluster::new(3).with(|it| it.lease_clock_drift_ppm = clock_drift_ppm).start_all();
-    cluster.leading().propose(1).expect("nothing is broken");
+fn cluster_with_leases(clock_drift_ppm: Option<u32>) -> Cluster {
+    let cluster =
+        Cluster::new(3).with_config(|it| it.lease_clock_drift_ppm = clock_drift_ppm).start_all();
+    cluster.leader_node().propose(1).expect("nothing is broken");
     cluster
 }
 
 #[test]
-fn a_lease_read_needs_no_round_as_long_as_the_lease_holds() {
+fn lease_read_needs_no_quorum_round_while_lease_holds() {
     for drift in [Some(10_000), None] {
         simulate(move || {
-            let cluster = with_leases(drift);
-            let leader = cluster.leading().within(Duration::from_millis(50));
+            let cluster = cluster_with_leases(drift);
+            let leader = cluster.leader_node().with_timeout(Duration::from_millis(50));
             cluster.isolate(cluster.leader());
             assert_eq!(leader.read(Consistency::Lease).is_ok(), drift.is_some());
             assert!(leader.read(Consistency::Linearizable).is_err());
@@ -111,9 +112,9 @@ fn a_lease_read_needs_no_round_as_long_as_the_lease_holds() {
 }
 
 #[test]
-fn lease_read_at_a_follower_needs_only_the_leader() {
+fn lease_read_at_follower_needs_only_leader() {
     simulate(|| {
-        let cluster = with_leases(Some(10_000));
+        let cluster = cluster_with_leases(Some(10_000));
         let (leader, follower) = (cluster.leader(), cluster.follower());
         cluster.isolate(6 - leader - follower);
         assert_eq!(cluster.node(follower).read(Consistency::Lease), Ok(1));
@@ -121,15 +122,16 @@ fn lease_read_at_a_follower_needs_only_the_leader() {
 }
 
 #[test]
-fn when_the_lease_is_over_a_read_that_relies_on_it_is_not_served() {
+fn lease_read_fails_after_lease_expires() {
     simulate(|| {
-        let cluster = with_leases(Some(10_000));
+        let cluster = cluster_with_leases(Some(10_000));
         let old = cluster.leader();
         cluster.isolate(old);
         let new = (1..=3).find(|&number| number != old).expect("another one");
         // The client reaches both nodes, and the old leader does not know that it no longer leads.
         assert_eq!(cluster.propose(new, 10), Ok(11));
-        let served = cluster.node(old).within(Duration::from_millis(300)).read(Consistency::Lease);
+        let served =
+            cluster.node(old).with_timeout(Duration::from_millis(300)).read(Consistency::Lease);
         assert!(served.is_err(), "stale: {served:?}");
     });
 }

@@ -1,7 +1,7 @@
 //! Safety under operations and network faults: replaced members, edited lists, changed addresses,
 //! slow links.
 
-mod founding;
+mod bootstrap;
 mod hosts;
 mod links;
 mod replacement;
@@ -11,66 +11,66 @@ mod rollback;
 use raft_grpc::{Consistency, NodeConfig, OrderError};
 use raft_testkit::Machine;
 
-use crate::harness::{Cluster, id, lines_with, name, until};
+use crate::harness::{Cluster, count_lines_with, id, machine_name, wait_until};
 
 /// Transfers leadership to a node. One that is still connecting to the others may lose an election.
 fn make_leader(cluster: &Cluster, number: usize) {
-    until("a node to take over", || {
-        let end = cluster.leading().transfer_leadership(id(number));
+    wait_until("a node to take over", || {
+        let end = cluster.leader_node().transfer_leadership(id(number));
         assert_ne!(end, Err(OrderError::Timeout));
         end == Ok(id(number))
     });
 }
 
 /// Removes a node, and adds one with the same id and an empty directory.
-fn replace(cluster: &mut Cluster, number: usize) {
-    if cluster.running().contains(&number) {
+fn replace_node(cluster: &mut Cluster, number: usize) {
+    if cluster.running_nodes().contains(&number) {
         cluster.kill(number);
     }
-    cluster.leading().remove_member(id(number)).expect("a majority runs");
+    cluster.leader_node().remove_member(id(number)).expect("a majority runs");
     cluster.machine(number).wipe();
     cluster.configs[number - 1].join = true;
     cluster.start(number);
-    add(cluster, number, number);
+    add_voter(cluster, number, number);
 }
 
 /// Waits until a node knows the highest commit index of all running nodes.
-fn catches_up(cluster: &Cluster, number: usize) {
-    until("a node to catch up", || {
+fn wait_for_catch_up(cluster: &Cluster, number: usize) {
+    wait_until("a node to catch up", || {
         let commit = |number| cluster.node(number).status().raft.commit;
-        let most = cluster.running().into_iter().map(commit).max();
+        let most = cluster.running_nodes().into_iter().map(commit).max();
         Some(commit(number)) == most
     });
 }
 
 /// The sum that a linearizable read returns.
-fn sum(cluster: &Cluster, at: usize) -> u64 {
+fn read_sum(cluster: &Cluster, at: usize) -> u64 {
     cluster.node(at).read(Consistency::Linearizable).expect("a majority runs")
 }
 
 /// Starts a new machine as node `number`, and makes it a voter. Returns its place in the cluster.
-fn join(cluster: &mut Cluster, number: usize) -> usize {
+fn join_new_voter(cluster: &mut Cluster, number: usize) -> usize {
     let place = cluster.add_joining(number);
     cluster.start(place);
-    add(cluster, number, place);
+    add_voter(cluster, number, place);
     place
 }
 
 /// Whether the first node has logged that the second refuses it.
 fn was_refused(caller: &NodeConfig, by: &NodeConfig) -> bool {
     let link = format!("no connection to {} at {}: refused: ", by.id, by.listen);
-    lines_with(&[&link, &name(caller)]) > 0
+    count_lines_with(&[&link, &machine_name(caller)]) > 0
 }
 
 /// Makes the running node at this place a voter with this number.
-fn add(cluster: &Cluster, number: usize, place: usize) {
+fn add_voter(cluster: &Cluster, number: usize, place: usize) {
     let there = cluster.address(place);
-    cluster.leading().add_member(id(number), &there).expect("a majority runs");
-    cluster.leading().promote(id(number)).expect("a majority runs");
+    cluster.leader_node().add_member(id(number), &there).expect("a majority runs");
+    cluster.leader_node().promote(id(number)).expect("a majority runs");
 }
 
 /// Replaces the files of one machine with those of another.
-fn copy(from: &Machine, to: &Machine) {
+fn copy_disk(from: &Machine, to: &Machine) {
     to.wipe();
     for name in from.disk().names() {
         to.disk().put(&name, from.disk().read(&name).expect("it is listed"));
@@ -78,11 +78,11 @@ fn copy(from: &Machine, to: &Machine) {
 }
 
 /// A cluster with the sum 10 that has grown from one node to three.
-fn grown() -> Cluster {
+fn grown_cluster() -> Cluster {
     let mut cluster = Cluster::started(1);
-    cluster.node(1).count(10);
-    join(&mut cluster, 2);
-    join(&mut cluster, 3);
+    cluster.node(1).increment(10);
+    join_new_voter(&mut cluster, 2);
+    join_new_voter(&mut cluster, 3);
     cluster.agreed_state();
     cluster
 }

@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use raft_grpc::{NotApplied, Unknown};
 
-use crate::harness::{Cluster, finish, number_command, simulate, until, world};
+use crate::harness::{Cluster, block_on, number_command, simulate, wait_until, world};
 
 #[test]
-fn a_shutdown_in_the_middle_of_nothing_takes_no_time() {
+fn idle_shutdown_is_immediate() {
     simulate(|| {
         let node = Cluster::started(1).node(1);
         assert_eq!(node.propose(1), Ok(1));
@@ -15,23 +15,24 @@ fn a_shutdown_in_the_middle_of_nothing_takes_no_time() {
         node.shutdown();
         assert!(world().now() - begin < Duration::from_secs(1), "nothing is in flight");
         assert_eq!(node.propose(1), Err(NotApplied::ShuttingDown.into()));
-        assert!(node.life_end().is_ok());
+        assert!(node.wait_for_exit().is_ok());
     });
 }
 
 #[test]
-fn proposal_that_outlasts_the_grace_is_answered_as_unknown() {
+fn proposal_outlasting_shutdown_grace_has_unknown_outcome() {
     simulate(|| {
-        let cluster = Cluster::new(1).with(|it| it.shutdown_grace = Duration::from_millis(100));
+        let cluster =
+            Cluster::new(1).with_config(|it| it.shutdown_grace = Duration::from_millis(100));
         let node = cluster.start_all().node(1);
         node.propose(2).expect("nothing is broken");
         let blocks_apply = node.block_apply();
-        let waiting = node.within(Duration::from_millis(500)).submit(number_command(2));
-        until("the commit", || node.status().raft.commit.0 == 3);
+        let waiting = node.with_timeout(Duration::from_millis(500)).submit(number_command(2));
+        wait_until("the commit", || node.status().raft.commit.0 == 3);
         let stopping = node.spawn(async |node| node.shutdown().await);
         // The blocked state machine has the entry, so only the caller's timeout ends the wait.
-        assert_eq!(finish(waiting), Err(Unknown::Timeout.into()));
+        assert_eq!(block_on(waiting), Err(Unknown::Timeout.into()));
         drop(blocks_apply);
-        finish(stopping);
+        block_on(stopping);
     });
 }

@@ -5,53 +5,55 @@ use std::time::Duration;
 use raft_grpc::{NodeConfig, NotApplied, Stall, Term};
 use raft_testkit::Link;
 
-use crate::harness::{Cluster, Node, finish, id, lines_with, pass, simulate, until, world};
+use crate::harness::{
+    Cluster, Node, advance_time, block_on, count_lines_with, id, simulate, wait_until, world,
+};
 
 fn term(cluster: &Cluster, number: usize) -> Term {
     cluster.node(number).status().raft.term
 }
 
 #[test]
-fn leader_whose_large_packets_are_lost_steps_down_and_names_the_links() {
+fn leader_losing_large_packets_steps_down_and_reports_links() {
     simulate(|| {
         let cluster = Cluster::started(3);
         assert_eq!(cluster.propose(1, 1), Ok(1));
         let old = cluster.leader();
         cluster.set_links(Link::with_mtu(1450), |from, _| from == old);
         let handle = cluster.node(old);
-        let outcome = finish(handle.submit(vec![0; 100_000].into()));
+        let outcome = block_on(handle.submit(vec![0; 100_000].into()));
         assert_eq!(outcome.err(), Some(NotApplied::Superseded.into()));
-        assert_eq!(cluster.propose(cluster.successor(old), 1), Ok(2));
+        assert_eq!(cluster.propose(cluster.wait_for_new_leader(old), 1), Ok(2));
         assert!(handle.status().peers.iter().all(|link| link.connected && link.stalled));
-        assert!(lines_with(&["makes no progress", "check the MTU"]) > 0);
+        assert!(count_lines_with(&["makes no progress", "check the MTU"]) > 0);
     });
 }
 
 /// Each link is closed and opened again while it stalls, so they need not stall at the same moment.
 #[test]
-fn leader_whose_links_stall_out_of_phase_steps_down() {
+fn leader_with_alternating_link_stalls_steps_down() {
     for offset in [500, 1500, 2500, 3500] {
         simulate(move || {
             let slow = |it: &mut NodeConfig| {
                 it.election_timeout = Duration::from_secs(1);
                 it.heartbeat_interval = Duration::from_millis(250);
             };
-            let cluster = Cluster::new(3).with(slow).start_all();
+            let cluster = Cluster::new(3).with_config(slow).start_all();
             assert_eq!(cluster.propose(1, 1), Ok(1));
             let (old, first) = (cluster.leader(), cluster.follower());
             cluster.set_links(Link::with_mtu(1450), |from, to| (from, to) == (old, first));
-            finish(cluster.node(old).submit(vec![0; 3000].into())).expect("one link works");
-            pass(Duration::from_millis(offset));
+            block_on(cluster.node(old).submit(vec![0; 3000].into())).expect("one link works");
+            advance_time(Duration::from_millis(offset));
             cluster.set_links(Link::with_mtu(1450), |from, _| from == old);
             let (_stuck, since) = (cluster.node(old).submit(vec![0; 3000].into()), world().now());
-            cluster.successor(old);
+            cluster.wait_for_new_leader(old);
             assert!(world().now() - since < Duration::from_secs(10), "offset {offset}");
         });
     }
 }
 
 #[test]
-fn leader_that_cannot_be_replaced_stays_and_reports_its_stall() {
+fn stalled_leader_without_successor_stays_and_reports_stall() {
     simulate(|| {
         let mut cluster = Cluster::started(3);
         assert_eq!(cluster.propose(1, 1), Ok(1));
@@ -60,16 +62,16 @@ fn leader_that_cannot_be_replaced_stays_and_reports_its_stall() {
         cluster.set_links(Link::with_mtu(1450), |_, _| true);
         let (handle, before) = (cluster.node(leader), term(&cluster, leader));
         let large = handle.submit(vec![0; 100_000].into());
-        until("the stall", || handle.status().stall == Some(Stall::Replication));
+        wait_until("the stall", || handle.status().stall == Some(Stall::Replication));
         world().heal();
-        finish(large).expect("it heals");
-        until("the end of the stall", || handle.status().stall.is_none());
+        block_on(large).expect("it heals");
+        wait_until("the end of the stall", || handle.status().stall.is_none());
         assert_eq!(term(&cluster, leader), before);
     });
 }
 
 #[test]
-fn entry_that_takes_seconds_on_slow_links_causes_no_election() {
+fn slow_entry_on_throttled_links_causes_no_election() {
     simulate(|| {
         let cluster = Cluster::started(3);
         assert_eq!(cluster.propose(1, 1), Ok(1));
@@ -77,13 +79,13 @@ fn entry_that_takes_seconds_on_slow_links_causes_no_election() {
         let before = term(&cluster, leader);
         // A full window is on its way for 200 ms, and heartbeats queue behind it.
         cluster.set_links(Link::throttled(320_000), |_, _| true);
-        finish(cluster.node(leader).submit(vec![0; 1 << 20].into())).expect("it is slow");
+        block_on(cluster.node(leader).submit(vec![0; 1 << 20].into())).expect("it is slow");
         assert_eq!(term(&cluster, leader), before);
     });
 }
 
 #[test]
-fn leader_whose_state_machine_hangs_hands_over() {
+fn leader_with_hung_state_machine_transfers_leadership() {
     simulate(|| {
         let cluster = Cluster::started(3);
         assert_eq!(cluster.propose(1, 1), Ok(1));
@@ -91,8 +93,8 @@ fn leader_whose_state_machine_hangs_hands_over() {
         let handle = cluster.node(old);
         let blocks_apply = handle.block_apply();
         let soon = Duration::from_millis(200);
-        handle.within(soon).propose(10).expect_err("it hangs");
-        let new = cluster.successor(old);
+        handle.with_timeout(soon).propose(10).expect_err("it hangs");
+        let new = cluster.wait_for_new_leader(old);
         assert_eq!(cluster.propose(new, 100), Ok(111));
         assert_eq!(
             (handle.status().stall, handle.handle.leader()),
@@ -104,7 +106,7 @@ fn leader_whose_state_machine_hangs_hands_over() {
 }
 
 #[test]
-fn entry_that_is_slow_on_every_node_is_reported_and_causes_no_election() {
+fn slow_apply_on_all_nodes_is_reported_without_election() {
     simulate(|| {
         let cluster = Cluster::started(3);
         assert_eq!(cluster.propose(1, 1), Ok(1));
@@ -114,9 +116,9 @@ fn entry_that_is_slow_on_every_node_is_reported_and_causes_no_election() {
         let handles = [1, 2, 3].map(|number| cluster.node(number));
         let block_apply = handles.each_ref().map(Node::block_apply);
         let soon = Duration::from_millis(200);
-        handles[leader - 1].within(soon).propose(10).expect_err("it hangs");
+        handles[leader - 1].with_timeout(soon).propose(10).expect_err("it hangs");
         for handle in &handles {
-            until("the stall", || handle.status().stall == Some(Stall::Apply));
+            wait_until("the stall", || handle.status().stall == Some(Stall::Apply));
         }
         drop(block_apply);
         assert_eq!(cluster.agreed_state(), (11, 2));
@@ -126,7 +128,7 @@ fn entry_that_is_slow_on_every_node_is_reported_and_causes_no_election() {
 
 /// The follower that it hears refuses pre-votes while it has a leader.
 #[test]
-fn stalled_leader_that_hears_only_one_follower_steps_down() {
+fn stalled_leader_reaching_one_follower_steps_down() {
     simulate(|| {
         let cluster = Cluster::started(3);
         assert_eq!(cluster.propose(1, 1), Ok(1));
@@ -134,6 +136,6 @@ fn stalled_leader_that_hears_only_one_follower_steps_down() {
         cluster.set_links(Link::with_mtu(1450), |from, _| from == old);
         world().cut(cluster.machine(old), cluster.machine(unheard));
         let _stuck = cluster.node(old).submit(vec![0; 100_000].into());
-        assert_eq!(cluster.propose(cluster.successor(old), 1), Ok(2));
+        assert_eq!(cluster.propose(cluster.wait_for_new_leader(old), 1), Ok(2));
     });
 }

@@ -9,8 +9,8 @@
 use bytes::Bytes;
 use raft_core::{Entry, GroupId, HardState, LogBase, LogIndex, LogPosition, NodeId, Term};
 
-use super::record::{self, Record, Salting};
-use super::{SECTOR_BYTES, put_u32, put_u64, round_up, scramble, seed, u32_at, u64_at};
+use super::record::{self, ChecksumSeed, Record};
+use super::{SECTOR_BYTES, checksum_seed, put_u32, put_u64, round_up, scramble, u32_at, u64_at};
 
 pub(crate) const BATCH_HEADER_BYTES: usize = 96;
 pub(crate) const TRAILER_BYTES: usize = 56;
@@ -41,20 +41,20 @@ pub(crate) const fn batch_bytes(records: u64) -> u64 {
 
 /// The state of the log after a batch: the vote, and the last entry.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Outcome {
+pub(crate) struct EndState {
     pub(crate) hard_state: HardState,
     pub(crate) last: LogPosition,
 }
 
-impl Outcome {
-    fn put(&self, bytes: &mut [u8], at: usize) {
+impl EndState {
+    fn encode_at(&self, bytes: &mut [u8], at: usize) {
         put_u64(bytes, at, self.hard_state.term.0);
         put_u64(bytes, at + 8, self.hard_state.voted_for.map_or(0, NodeId::get));
         put_u64(bytes, at + 16, self.last.index.0);
         put_u64(bytes, at + 24, self.last.term.0);
     }
 
-    fn read(bytes: &[u8], at: usize) -> Self {
+    fn decode_at(bytes: &[u8], at: usize) -> Self {
         Self {
             hard_state: HardState {
                 term: Term(u64_at(bytes, at)),
@@ -84,12 +84,12 @@ pub(crate) struct Frame {
 }
 
 impl Frame {
-    fn salting(&self) -> Salting {
-        Salting { salt: self.salt, chain: self.previous_chain }
+    fn record_seed(&self) -> ChecksumSeed {
+        ChecksumSeed { salt: self.salt, chain: self.previous_chain }
     }
 
-    fn seed(&self) -> u32 {
-        seed(self.salt, self.offset, self.previous_chain)
+    fn batch_seed(&self) -> u32 {
+        checksum_seed(self.salt, self.offset, self.previous_chain)
     }
 }
 
@@ -108,10 +108,10 @@ impl<'b> Encoder<'b> {
         Self { out, frame, records: 0 }
     }
 
-    fn next_record(&mut self) -> (&mut Vec<u8>, Salting, u64) {
+    fn next_record(&mut self) -> (&mut Vec<u8>, ChecksumSeed, u64) {
         self.records += 1;
         let offset = self.frame.offset + self.out.len() as u64;
-        (&mut *self.out, self.frame.salting(), offset)
+        (&mut *self.out, self.frame.record_seed(), offset)
     }
 
     pub(crate) fn hard_state(&mut self, group: GroupId, state: HardState) {
@@ -157,7 +157,7 @@ impl<'b> Encoder<'b> {
 
     /// Completes the batch in the buffer, with the state of the log after it. Returns the chain
     /// value for the next batch.
-    pub(crate) fn finish(self, outcome: Outcome) -> u32 {
+    pub(crate) fn finish(self, outcome: EndState) -> u32 {
         let Self { out, frame, records } = self;
         let body = out.len() - BATCH_HEADER_BYTES;
         let end = (out.len() + TRAILER_BYTES).next_multiple_of(SECTOR_BYTES);
@@ -172,7 +172,7 @@ impl<'b> Encoder<'b> {
         put_u32(out, AT_BODY_BYTES, as_u32(body));
         put_u32(out, AT_PREVIOUS_CHAIN, frame.previous_chain);
         put_u64(out, AT_SEGMENT, frame.segment);
-        outcome.put(out, AT_OUTCOME);
+        outcome.encode_at(out, AT_OUTCOME);
         let crc = header_crc(out, frame.salt, frame.offset);
         put_u32(out, AT_CRC, crc);
         let scrambled = BATCH_HEADER_BYTES..end - TRAILER_BYTES;
@@ -181,10 +181,10 @@ impl<'b> Encoder<'b> {
         let trailer = &mut out[start..];
         put_u32(trailer, AT_MAGIC, TRAILER_MAGIC);
         put_u64(trailer, AT_TRAILER_SEQUENCE, frame.sequence);
-        outcome.put(trailer, AT_TRAILER_OUTCOME);
+        outcome.encode_at(trailer, AT_TRAILER_OUTCOME);
         let crc = trailer_crc(trailer, frame.salt, frame.offset + start as u64);
         put_u32(trailer, AT_CRC, crc);
-        let chain = crc32c::crc32c_append(frame.seed(), &out[..end - 4]);
+        let chain = crc32c::crc32c_append(frame.batch_seed(), &out[..end - 4]);
         put_u32(out, end - 4, chain);
         chain
     }
@@ -194,14 +194,14 @@ impl<'b> Encoder<'b> {
 /// recognizable when the batch before it is damaged. Instead the header contains the expected chain
 /// value.
 fn header_crc(header: &[u8], salt: u64, offset: u64) -> u32 {
-    crc32c::crc32c_append(seed(salt, offset, 0), &header[AT_LENGTH..BATCH_HEADER_BYTES])
+    crc32c::crc32c_append(checksum_seed(salt, offset, 0), &header[AT_LENGTH..BATCH_HEADER_BYTES])
 }
 
 /// The trailer's own checksum, so that the trailer is valid even if the rest of the batch is
 /// damaged.
 fn trailer_crc(trailer: &[u8], salt: u64, offset: u64) -> u32 {
     let outcome = &trailer[AT_TRAILER_SEQUENCE..AT_TRAILER_CHAIN];
-    crc32c::crc32c_append(seed(salt, offset, 0), outcome)
+    crc32c::crc32c_append(checksum_seed(salt, offset, 0), outcome)
 }
 
 /// Reads a trailer at `offset` of the segment. Returns the number and the outcome of its batch, if
@@ -210,11 +210,12 @@ pub(crate) fn read_trailer(
     trailer: &[u8; TRAILER_BYTES],
     salt: u64,
     offset: u64,
-) -> Option<(u64, Outcome)> {
+) -> Option<(u64, EndState)> {
     let is_trailer = u32_at(trailer, AT_MAGIC) == TRAILER_MAGIC
         && u32_at(trailer, AT_CRC) == trailer_crc(trailer, salt, offset);
-    is_trailer
-        .then(|| (u64_at(trailer, AT_TRAILER_SEQUENCE), Outcome::read(trailer, AT_TRAILER_OUTCOME)))
+    is_trailer.then(|| {
+        (u64_at(trailer, AT_TRAILER_SEQUENCE), EndState::decode_at(trailer, AT_TRAILER_OUTCOME))
+    })
 }
 
 /// A batch header with a valid checksum.
@@ -224,7 +225,7 @@ pub(crate) struct BatchHeader {
     /// The length of the whole batch, header and trailer included.
     pub(crate) length: u64,
     pub(crate) records: u32,
-    pub(crate) outcome: Outcome,
+    pub(crate) outcome: EndState,
     body: u64,
 }
 
@@ -247,20 +248,20 @@ impl BatchHeader {
             },
             length: u64::from(u32_at(header, AT_LENGTH)),
             records: u32_at(header, AT_RECORDS),
-            outcome: Outcome::read(header, AT_OUTCOME),
+            outcome: EndState::decode_at(header, AT_OUTCOME),
             body: u64::from(u32_at(header, AT_BODY_BYTES)),
         })
     }
 
     /// Whether the lengths in the header agree, as in every batch that was written.
-    pub(crate) fn is_sound(&self) -> bool {
+    pub(crate) fn is_consistent(&self) -> bool {
         self.length == batch_bytes(self.body) && self.frame.durable_offset <= self.frame.offset
     }
 
     /// The chain value of the batch, if `bytes`, the whole batch, matches it.
     pub(crate) fn verify(&self, bytes: &[u8]) -> Option<u32> {
         let end = bytes.len().checked_sub(4)?;
-        let chain = crc32c::crc32c_append(self.frame.seed(), &bytes[..end]);
+        let chain = crc32c::crc32c_append(self.frame.batch_seed(), &bytes[..end]);
         (u32_at(bytes, end) == chain).then_some(chain)
     }
 
@@ -268,7 +269,7 @@ impl BatchHeader {
     ///
     /// # Errors
     /// The fault in the first damaged or invalid record.
-    pub(crate) fn records(&self, bytes: &[u8]) -> Result<Vec<(GroupId, Record)>, String> {
+    pub(crate) fn decode_records(&self, bytes: &[u8]) -> Result<Vec<(GroupId, Record)>, String> {
         let start = BATCH_HEADER_BYTES;
         let length = usize::try_from(self.body).map_err(|_| "the batch is too long".to_owned())?;
         let Some(body) = bytes.get(start..start + length) else {
@@ -283,7 +284,7 @@ impl BatchHeader {
         while at < body.len() {
             let offset = self.frame.offset + (start + at) as u64;
             let (group, record, next) =
-                record::read_record(&body, at, self.frame.salting(), offset)?;
+                record::read_record(&body, at, self.frame.record_seed(), offset)?;
             records.push((group, record));
             at = next;
         }
@@ -308,11 +309,11 @@ mod tests {
     };
 
     /// The header of a batch with one record and these bytes at `at`, with a valid checksum.
-    fn header_with(at: usize, bytes: &[u8]) -> BatchHeader {
+    fn patched_header(at: usize, bytes: &[u8]) -> BatchHeader {
         let mut out = Vec::new();
         let mut encoder = Encoder::new(&mut out, FRAME);
         encoder.truncate(GroupId(0), LogIndex(5));
-        encoder.finish(Outcome::default());
+        encoder.finish(EndState::default());
         out[at..at + bytes.len()].copy_from_slice(bytes);
         let crc = header_crc(&out, FRAME.salt, FRAME.offset);
         put_u32(&mut out, AT_CRC, crc);
@@ -320,16 +321,19 @@ mod tests {
     }
 
     #[test]
-    fn a_header_is_sound_if_its_numbers_fit_each_other() {
-        let of_length = |length: u32| header_with(AT_LENGTH, &length.to_le_bytes()).is_sound();
+    fn batch_header_needs_consistent_lengths_and_offsets() {
+        let of_length =
+            |length: u32| patched_header(AT_LENGTH, &length.to_le_bytes()).is_consistent();
         assert!(of_length(512));
         assert!(![0, 511, 513, 1024, u32::MAX].into_iter().any(of_length));
         // The largest body that fits into one sector with header and trailer.
-        let of_body = |body: u32| header_with(AT_BODY_BYTES, &body.to_le_bytes()).is_sound();
+        let of_body =
+            |body: u32| patched_header(AT_BODY_BYTES, &body.to_le_bytes()).is_consistent();
         assert!([0, 48, 512 - 96 - 56].into_iter().all(of_body));
         assert!(![512 - 96 - 56 + 1, 512, u32::MAX].into_iter().any(of_body));
         // Nothing can be durable before it is written.
-        let of_durable = |at: u64| header_with(AT_DURABLE_OFFSET, &at.to_le_bytes()).is_sound();
+        let of_durable =
+            |at: u64| patched_header(AT_DURABLE_OFFSET, &at.to_le_bytes()).is_consistent();
         assert!([0, 2048, FRAME.offset].into_iter().all(of_durable));
         assert!(![FRAME.offset + 1, u64::MAX].into_iter().any(of_durable));
     }

@@ -6,7 +6,9 @@
 use raft_core::{HardState, Incarnation, LogBase, LogIndex, LogPosition, NodeId, Term, Timestamp};
 
 use super::record::{decode_membership, encode_membership, membership_bytes};
-use super::{BLOCK_BYTES, is_readable, put_u32, put_u64, round_up, scramble, u32_at, u64_at};
+use super::{
+    BLOCK_BYTES, is_supported_version, put_u32, put_u64, round_up, scramble, u32_at, u64_at,
+};
 
 const MAGIC: &[u8; 8] = b"RAFTWALS";
 
@@ -57,18 +59,18 @@ pub(crate) struct SegmentHeader {
     /// Lowest segment id that this one supersedes: its own, unless it rewrites older segments.
     pub(crate) first_id: u64,
     /// The end of the previous segment; `None` for the first one of a directory.
-    pub(crate) previous: Option<Link>,
+    pub(crate) previous: Option<SegmentLink>,
     /// The vote at the start of the segment.
     pub(crate) hard_state: HardState,
     /// The last entry before the segment, and the members at that point.
     pub(crate) base: LogBase,
     /// What earlier repairs of the log lost.
-    pub(crate) repairs: Repairs,
+    pub(crate) repairs: LossRecord,
 }
 
 /// The record of losses in this log. Every later segment keeps it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Repairs {
+pub(crate) struct LossRecord {
     /// The disk epoch: each repair that loses entries raises it.
     pub(crate) incarnation: Incarnation,
     /// The last entry that a repair lost and that may have been acknowledged.
@@ -77,7 +79,7 @@ pub(crate) struct Repairs {
 
 /// The end of a segment, before its seal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Link {
+pub(crate) struct SegmentLink {
     /// The number of the segment, never 0.
     pub(crate) id: u64,
     /// The offset where its batches end and the seal begins.
@@ -97,17 +99,17 @@ pub(crate) enum HeaderError {
 
 impl SegmentHeader {
     /// The length of one copy of the header, in whole blocks.
-    fn copy_bytes(&self) -> u64 {
+    fn copy_len(&self) -> u64 {
         round_up((FIXED_BYTES + membership_bytes(&self.base.membership)) as u64, BLOCK_BYTES)
     }
 
     /// The length of both copies: the offset of the first batch.
-    pub(crate) fn bytes(&self) -> u64 {
-        2 * self.copy_bytes()
+    pub(crate) fn encoded_len(&self) -> u64 {
+        2 * self.copy_len()
     }
 
     /// The chain value before the first batch. It binds the batches to this header.
-    pub(crate) fn chain(&self) -> u32 {
+    pub(crate) fn initial_chain(&self) -> u32 {
         crc32c::crc32c(&self.encode_copy())
     }
 
@@ -117,7 +119,7 @@ impl SegmentHeader {
     }
 
     fn encode_copy(&self) -> Vec<u8> {
-        let length = self.copy_bytes();
+        let length = self.copy_len();
         let mut out = vec![0; usize::try_from(length).expect("a membership fits into memory")];
         let LogBase { position, timestamp, membership, membership_index } = &self.base;
         let members = encode_membership(membership);
@@ -131,7 +133,7 @@ impl SegmentHeader {
         out[AT_DIRECTORY..AT_ID].copy_from_slice(&self.directory.to_le_bytes());
         put_u64(&mut out, AT_ID, self.id);
         put_u64(&mut out, AT_FIRST_ID, self.first_id);
-        if let Some(Link { id, end, chain }) = self.previous {
+        if let Some(SegmentLink { id, end, chain }) = self.previous {
             put_u64(&mut out, AT_PREVIOUS_ID, id);
             put_u64(&mut out, AT_PREVIOUS_END, end);
             put_u32(&mut out, AT_PREVIOUS_CHAIN, chain);
@@ -187,15 +189,15 @@ impl SegmentHeader {
         }
         // Check the version only now: a valid checksum shows that it was really written.
         let version = u32_at(fixed, AT_VERSION);
-        if !is_readable(version) {
+        if !is_supported_version(version) {
             return Err(HeaderError::Version(version));
         }
-        let header = Self::interpret(area).ok_or(Invalid("a valid header makes no sense"))?;
+        let header = Self::parse_fields(area).ok_or(Invalid("a valid header makes no sense"))?;
         Ok((header, length))
     }
 
     /// Interprets a header with a valid checksum, if [`Self::encode`] could have made it.
-    fn interpret(area: &[u8]) -> Option<Self> {
+    fn parse_fields(area: &[u8]) -> Option<Self> {
         let salt = u64_at(area, AT_SALT);
         let mut members = area[FIXED_BYTES..].to_vec();
         scramble(salt, FIXED_BYTES as u64, &mut members);
@@ -203,7 +205,7 @@ impl SegmentHeader {
         let mut directory = [0; 16];
         directory.copy_from_slice(&area[AT_DIRECTORY..AT_ID]);
         let previous_id = u64_at(area, AT_PREVIOUS_ID);
-        let link = Link {
+        let link = SegmentLink {
             id: previous_id,
             end: u64_at(area, AT_PREVIOUS_END),
             chain: u32_at(area, AT_PREVIOUS_CHAIN),
@@ -226,7 +228,7 @@ impl SegmentHeader {
                 membership: decode_membership(members)?,
                 membership_index: LogIndex(u64_at(area, AT_MEMBERSHIP_INDEX)),
             },
-            repairs: Repairs {
+            repairs: LossRecord {
                 incarnation: Incarnation(u64_at(area, AT_LIFE)),
                 lost: position_at(area, AT_LOST_TERM, AT_LOST_INDEX),
             },
@@ -267,7 +269,7 @@ mod tests {
             id: 9,
             file_bytes: 16 << 20,
             first_id: 7,
-            previous: Some(Link { id: 6, end: 8192, chain: 3 }),
+            previous: Some(SegmentLink { id: 6, end: 8192, chain: 3 }),
             hard_state: HardState { term: Term(4), voted_for: NodeId::new(2) },
             base: LogBase {
                 position: LogPosition::new(Term(3), LogIndex(50)),
@@ -275,7 +277,7 @@ mod tests {
                 membership: Membership::new((1..=members).filter_map(NodeId::new)).unwrap(),
                 membership_index: LogIndex(44),
             },
-            repairs: Repairs {
+            repairs: LossRecord {
                 incarnation: Incarnation(2),
                 lost: LogPosition::new(Term(2), LogIndex(60)),
             },
@@ -283,11 +285,11 @@ mod tests {
     }
 
     #[test]
-    fn headers_come_back_whole_also_with_many_members() {
+    fn segment_header_round_trips_with_many_members() {
         for (members, blocks) in [(1, 2), (5, 2), (1000, 6)] {
             let header = header(members);
             let bytes = header.encode();
-            assert_eq!(bytes.len() as u64, header.bytes());
+            assert_eq!(bytes.len() as u64, header.encoded_len());
             assert_eq!(bytes.len(), blocks * BLOCK_BYTES);
             assert_eq!(SegmentHeader::decode(&bytes), Ok((header, true)));
             assert!(!bytes.chunks(SECTOR_BYTES).any(is_unwritten));
@@ -295,7 +297,7 @@ mod tests {
     }
 
     #[test]
-    fn every_changed_byte_is_noticed_and_the_other_copy_counts() {
+    fn corrupt_header_copy_falls_back_to_other_copy() {
         for members in [3, 1000] {
             let header = header(members);
             let bytes = header.encode();
@@ -312,7 +314,7 @@ mod tests {
 
     /// A valid second copy begins exactly where the first one ends.
     #[test]
-    fn a_copy_at_another_place_is_none() {
+    fn misplaced_second_header_copy_is_ignored() {
         let copy = header(3).encode_copy();
         let behind = |blocks: usize| {
             let bytes = [vec![0xA5; blocks * BLOCK_BYTES], copy.clone()].concat();
@@ -322,7 +324,7 @@ mod tests {
     }
 
     #[test]
-    fn another_version_is_named() {
+    fn unsupported_header_version_is_reported() {
         let mut bytes = header(3).encode();
         put_u32(&mut bytes, AT_VERSION, 1);
         let crc = checksum(&bytes[..BLOCK_BYTES]);

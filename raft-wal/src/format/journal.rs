@@ -2,7 +2,8 @@
 //! offset.
 
 use super::{
-    BLOCK_BYTES, FORMAT_VERSION, SECTOR_BYTES, is_readable, put_u32, put_u64, round_up, seed,
+    BLOCK_BYTES, FORMAT_VERSION, SECTOR_BYTES, checksum_seed, is_supported_version, put_u32,
+    put_u64, round_up,
 };
 use super::{u32_at, u64_at};
 
@@ -47,7 +48,7 @@ pub(crate) struct JournalHeader {
 
 /// Why there is no valid header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum NoHeader {
+pub(crate) enum JournalHeaderError {
     Damaged,
     Version(u32),
 }
@@ -68,16 +69,16 @@ impl JournalHeader {
     }
 
     /// Decodes one copy of a header.
-    pub(crate) fn decode(copy: &[u8]) -> Result<Self, NoHeader> {
+    pub(crate) fn decode(copy: &[u8]) -> Result<Self, JournalHeaderError> {
         let is_whole = copy.len() >= HEADER_BYTES
             && &copy[..8] == MAGIC
             && header_crc(copy) == u32_at(copy, AT_CRC);
         if !is_whole {
-            return Err(NoHeader::Damaged);
+            return Err(JournalHeaderError::Damaged);
         }
         let version = u32_at(copy, AT_VERSION);
-        if !is_readable(version) {
-            return Err(NoHeader::Version(version));
+        if !is_supported_version(version) {
+            return Err(JournalHeaderError::Version(version));
         }
         let mut directory = [0; 16];
         directory.copy_from_slice(&copy[AT_DIRECTORY..AT_PREVIOUS_END]);
@@ -110,7 +111,7 @@ impl JournalRecord<'_> {
     /// The maximum length of a file name.
     pub(crate) const NAME_BYTES_MAX: usize = 255;
 
-    pub(crate) fn bytes(&self) -> u64 {
+    pub(crate) fn encoded_len(&self) -> u64 {
         let (file, bytes) = match self {
             Self::Written { file, bytes, .. } => (file, bytes.len()),
             Self::Settled { file } => (file, 0),
@@ -152,7 +153,8 @@ pub(crate) fn encode_batch<'a>(
         buffer.extend_from_slice(bytes);
     }
     let records_bytes = buffer.len() - BATCH_HEADER_BYTES;
-    let records_crc = crc32c::crc32c_append(seed(salt, offset, 1), &buffer[BATCH_HEADER_BYTES..]);
+    let records_crc =
+        crc32c::crc32c_append(checksum_seed(salt, offset, 1), &buffer[BATCH_HEADER_BYTES..]);
     let bytes = batch_bytes(records_bytes as u64);
     let length = |bytes| u32::try_from(bytes).expect("a batch is shorter than a half");
     buffer.resize(usize::try_from(bytes).expect("it is in memory"), 0);
@@ -166,11 +168,14 @@ pub(crate) fn encode_batch<'a>(
 }
 
 fn batch_header_crc(batch: &[u8], salt: u64, offset: u64) -> u32 {
-    crc32c::crc32c_append(seed(salt, offset, 0), &batch[AT_BATCH_OFFSET..BATCH_HEADER_BYTES])
+    crc32c::crc32c_append(
+        checksum_seed(salt, offset, 0),
+        &batch[AT_BATCH_OFFSET..BATCH_HEADER_BYTES],
+    )
 }
 
 /// Whether a batch of this generation begins at `offset` of its half. It need not be whole.
-pub(crate) fn begins_batch(half: &[u8], salt: u64, offset: usize) -> bool {
+pub(crate) fn has_batch_header_at(half: &[u8], salt: u64, offset: usize) -> bool {
     half.get(offset..offset + BATCH_HEADER_BYTES).is_some_and(|header| {
         &header[..4] == BATCH_MAGIC
             && u64_at(header, AT_BATCH_OFFSET) == offset as u64
@@ -184,7 +189,7 @@ pub(crate) fn decode_batch(
     salt: u64,
     offset: usize,
 ) -> Option<(Vec<JournalRecord<'_>>, usize)> {
-    if !begins_batch(half, salt, offset) {
+    if !has_batch_header_at(half, salt, offset) {
         return None;
     }
     let header = &half[offset..];
@@ -192,7 +197,7 @@ pub(crate) fn decode_batch(
     let batch = half.get(offset..end)?;
     let records =
         batch.get(BATCH_HEADER_BYTES..)?.get(..u32_at(header, AT_RECORDS_BYTES) as usize)?;
-    let crc = crc32c::crc32c_append(seed(salt, offset as u64, 1), records);
+    let crc = crc32c::crc32c_append(checksum_seed(salt, offset as u64, 1), records);
     if crc != u32_at(header, AT_RECORDS_CRC) {
         return None;
     }
@@ -229,7 +234,7 @@ mod tests {
     ];
 
     #[test]
-    fn a_header_comes_back_and_every_changed_byte_of_it_is_noticed() {
+    fn journal_header_round_trips_and_detects_corruption() {
         let header = JournalHeader { generation: 3, salt: 4, directory: 5 << 80, previous_end: 6 };
         let copy = header.encode();
         assert_eq!(JournalHeader::decode(&copy), Ok(header));
@@ -241,24 +246,24 @@ mod tests {
     }
 
     #[test]
-    fn a_batch_that_says_it_is_shorter_than_its_header_is_none() {
+    fn journal_batch_shorter_than_header_is_rejected() {
         let mut half = Vec::new();
         encode_batch(&mut half, 9, 0, RECORDS.into_iter());
         for bytes in [0, 1, BATCH_HEADER_BYTES as u32 - 1] {
             put_u32(&mut half, AT_BATCH_BYTES, bytes);
             let crc = batch_header_crc(&half, 9, 0);
             put_u32(&mut half, AT_BATCH_CRC, crc);
-            assert!(begins_batch(&half, 9, 0));
+            assert!(has_batch_header_at(&half, 9, 0));
             assert_eq!(decode_batch(&half, 9, 0), None, "{bytes}");
         }
     }
 
     #[test]
-    fn a_batch_comes_back_only_where_it_was_written_and_whole() {
+    fn journal_batch_decodes_only_intact_at_own_offset() {
         let (salt, offset) = (9, 1536);
         let mut batch = Vec::new();
         encode_batch(&mut batch, salt, offset as u64, RECORDS.into_iter());
-        let records = RECORDS.iter().map(JournalRecord::bytes).sum();
+        let records = RECORDS.iter().map(JournalRecord::encoded_len).sum();
         assert_eq!(batch.len() as u64, batch_bytes(records));
         let mut half = vec![0; offset];
         half.extend_from_slice(&batch);

@@ -8,7 +8,7 @@ use raft_core::{
     Payload, Term, Timestamp,
 };
 
-use super::{Aligned, put_u32, put_u64, round_up, seed, u32_at, u64_at};
+use super::{Aligned, checksum_seed, put_u32, put_u64, round_up, u32_at, u64_at};
 
 pub(crate) const RECORD_HEADER_BYTES: usize = 48;
 
@@ -91,7 +91,7 @@ impl Record {
     }
 
     /// The length of the record in a batch.
-    pub(crate) fn bytes(&self) -> u64 {
+    pub(crate) fn encoded_len(&self) -> u64 {
         match self {
             Self::HardState(_) | Self::Seal(_) => record_bytes(8),
             Self::Truncate(_) => record_bytes(0),
@@ -123,7 +123,7 @@ struct Fields {
 
 /// The seed of a record's checksums, apart from its offset.
 #[derive(Clone, Copy)]
-pub(crate) struct Salting {
+pub(crate) struct ChecksumSeed {
     pub(crate) salt: u64,
     pub(crate) chain: u32,
 }
@@ -132,30 +132,30 @@ pub(crate) struct Salting {
 /// segment.
 pub(crate) fn put_hard_state(
     out: &mut Vec<u8>,
-    salting: Salting,
+    salting: ChecksumSeed,
     offset: u64,
     group: GroupId,
     state: HardState,
 ) {
     let vote = state.voted_for.map_or(0, NodeId::get).to_le_bytes();
-    let fields = Fields { term: state.term, ..Fields::of(KIND_HARD_STATE) };
-    put(out, salting, offset, group, &fields, &vote);
+    let fields = Fields { term: state.term, ..Fields::with_kind(KIND_HARD_STATE) };
+    put_record(out, salting, offset, group, &fields, &vote);
 }
 
 pub(crate) fn put_truncate(
     out: &mut Vec<u8>,
-    salting: Salting,
+    salting: ChecksumSeed,
     offset: u64,
     group: GroupId,
     from: LogIndex,
 ) {
-    let fields = Fields { index: from, ..Fields::of(KIND_TRUNCATE) };
-    put(out, salting, offset, group, &fields, &[]);
+    let fields = Fields { index: from, ..Fields::with_kind(KIND_TRUNCATE) };
+    put_record(out, salting, offset, group, &fields, &[]);
 }
 
 pub(crate) fn put_entry(
     out: &mut Vec<u8>,
-    salting: Salting,
+    salting: ChecksumSeed,
     offset: u64,
     group: GroupId,
     entry: &Entry,
@@ -163,13 +163,13 @@ pub(crate) fn put_entry(
     let Entry { index, term, timestamp, payload } = entry;
     let fields = |kind| Fields { kind, index: *index, term: *term, timestamp: *timestamp };
     match payload {
-        Payload::Noop => put(out, salting, offset, group, &fields(KIND_NOOP), &[]),
+        Payload::Noop => put_record(out, salting, offset, group, &fields(KIND_NOOP), &[]),
         Payload::Command(command) => {
-            put(out, salting, offset, group, &fields(KIND_COMMAND), command);
+            put_record(out, salting, offset, group, &fields(KIND_COMMAND), command);
         }
         Payload::Membership(membership) => {
             let encoded = encode_membership(membership);
-            put(out, salting, offset, group, &fields(KIND_MEMBERSHIP), &encoded);
+            put_record(out, salting, offset, group, &fields(KIND_MEMBERSHIP), &encoded);
         }
     }
 }
@@ -177,7 +177,7 @@ pub(crate) fn put_entry(
 /// Appends the record that a snapshot replaced the log.
 pub(crate) fn put_reset(
     out: &mut Vec<u8>,
-    salting: Salting,
+    salting: ChecksumSeed,
     offset: u64,
     group: GroupId,
     base: &LogBase,
@@ -188,7 +188,7 @@ pub(crate) fn put_reset(
 /// Appends the record that the log up to a base is not needed.
 pub(crate) fn put_compacted(
     out: &mut Vec<u8>,
-    salting: Salting,
+    salting: ChecksumSeed,
     offset: u64,
     group: GroupId,
     base: &LogBase,
@@ -198,7 +198,7 @@ pub(crate) fn put_compacted(
 
 fn put_base(
     out: &mut Vec<u8>,
-    salting: Salting,
+    salting: ChecksumSeed,
     offset: u64,
     group: GroupId,
     (kind, base): (u8, &LogBase),
@@ -207,21 +207,21 @@ fn put_base(
     let fields = Fields { kind, index: position.index, term: position.term, timestamp: *timestamp };
     let mut payload = membership_index.0.to_le_bytes().to_vec();
     payload.extend_from_slice(&encode_membership(membership));
-    put(out, salting, offset, group, &fields, &payload);
+    put_record(out, salting, offset, group, &fields, &payload);
 }
 
 pub(crate) fn put_seal(
     out: &mut Vec<u8>,
-    salting: Salting,
+    salting: ChecksumSeed,
     offset: u64,
     group: GroupId,
     next: u64,
 ) {
-    put(out, salting, offset, group, &Fields::of(KIND_SEAL), &next.to_le_bytes());
+    put_record(out, salting, offset, group, &Fields::with_kind(KIND_SEAL), &next.to_le_bytes());
 }
 
 impl Fields {
-    fn of(kind: u8) -> Self {
+    fn with_kind(kind: u8) -> Self {
         Self {
             kind,
             index: LogIndex::default(),
@@ -231,15 +231,15 @@ impl Fields {
     }
 }
 
-fn put(
+fn put_record(
     out: &mut Vec<u8>,
-    salting: Salting,
+    salting: ChecksumSeed,
     offset: u64,
     group: GroupId,
     fields: &Fields,
     payload: &[u8],
 ) {
-    let seed = seed(salting.salt, offset, salting.chain);
+    let seed = checksum_seed(salting.salt, offset, salting.chain);
     let mut aligned = Aligned([0; RECORD_HEADER_BYTES]);
     let header = &mut aligned.0;
     header[AT_KIND] = fields.kind;
@@ -265,10 +265,10 @@ fn put(
 pub(crate) fn read_record(
     body: &Bytes,
     at: usize,
-    salting: Salting,
+    salting: ChecksumSeed,
     offset: u64,
 ) -> Result<(GroupId, Record, usize), String> {
-    let seed = seed(salting.salt, offset, salting.chain);
+    let seed = checksum_seed(salting.salt, offset, salting.chain);
     let rest = &body[at..];
     let Some(header) = rest.get(..RECORD_HEADER_BYTES) else {
         return Err("a record's header is cut off".to_owned());
@@ -288,7 +288,7 @@ pub(crate) fn read_record(
         let position = position();
         return Err(format!("the payload of the record of {position} does not match its checksum"));
     }
-    let record = interpret(header, payload).ok_or_else(|| {
+    let record = parse_record(header, payload).ok_or_else(|| {
         format!("the record of {} has a valid checksum and no meaning", position())
     })?;
     let next = (start + length).next_multiple_of(8).min(body.len());
@@ -296,7 +296,7 @@ pub(crate) fn read_record(
 }
 
 /// Interprets a record with valid checksums, if it has a meaning.
-fn interpret(header: &[u8], payload: Bytes) -> Option<Record> {
+fn parse_record(header: &[u8], payload: Bytes) -> Option<Record> {
     let index = LogIndex(u64_at(header, AT_INDEX));
     let term = Term(u64_at(header, AT_TERM));
     let timestamp = Timestamp(u64_at(header, AT_TIMESTAMP));
@@ -328,12 +328,12 @@ const DIRECTORY_BYTES: usize = 16;
 
 pub(crate) fn membership_bytes(membership: &Membership) -> usize {
     let lists = [membership.voters(), membership.outgoing(), membership.learners()];
-    let names = if is_named(membership) { 1 + membership.nodes().count() } else { 0 };
+    let names = if has_directory_ids(membership) { 1 + membership.nodes().count() } else { 0 };
     16 + 8 * lists.iter().map(|list| list.len()).sum::<usize>() + DIRECTORY_BYTES * names
 }
 
 /// Whether the membership has any directory ids.
-fn is_named(membership: &Membership) -> bool {
+fn has_directory_ids(membership: &Membership) -> bool {
     let mut nodes = membership.nodes();
     membership.cluster().is_some() || nodes.any(|id| membership.directory(id).is_some())
 }
@@ -348,11 +348,11 @@ pub(crate) fn encode_membership(membership: &Membership) -> Vec<u8> {
         let count = u32::try_from(list.len()).expect("memory holds fewer than 2^32 members");
         out.extend_from_slice(&count.to_le_bytes());
     }
-    out.extend_from_slice(&u32::from(is_named(membership)).to_le_bytes());
+    out.extend_from_slice(&u32::from(has_directory_ids(membership)).to_le_bytes());
     for id in lists.into_iter().flatten() {
         out.extend_from_slice(&id.get().to_le_bytes());
     }
-    if is_named(membership) {
+    if has_directory_ids(membership) {
         let members = membership.nodes().map(|id| membership.directory(id));
         for name in std::iter::once(membership.cluster()).chain(members) {
             out.extend_from_slice(&name.map_or(0, DirectoryId::get).to_le_bytes());
@@ -392,7 +392,7 @@ mod tests {
     }
 
     #[test]
-    fn a_membership_comes_back_and_only_in_its_one_spelling() {
+    fn membership_round_trips_only_in_canonical_encoding() {
         let joint = Membership::from_parts(nodes(&[1, 2, 3]), nodes(&[1, 4]), nodes(&[9])).unwrap();
         let mut bytes = encode_membership(&joint);
         assert_eq!(bytes.len(), membership_bytes(&joint));
@@ -415,8 +415,8 @@ mod tests {
     }
 
     #[test]
-    fn the_size_is_known_before_encoding() {
-        let salting = Salting { salt: 1, chain: 2 };
+    fn computed_entry_size_matches_encoding() {
+        let salting = ChecksumSeed { salt: 1, chain: 2 };
         for length in [0, 1, 7, 8, 9] {
             let entry = Entry {
                 index: LogIndex(1),
@@ -428,14 +428,14 @@ mod tests {
             put_entry(&mut out, salting, 64, GroupId(3), &entry);
             assert_eq!(out.len() as u64, entry_bytes(&entry));
             let (group, record, next) = read_record(&out.into(), 0, salting, 64).unwrap();
-            assert_eq!((group, next as u64), (GroupId(3), record.bytes()));
+            assert_eq!((group, next as u64), (GroupId(3), record.encoded_len()));
             assert_eq!(record, Record::Entry(entry));
         }
     }
 
     #[test]
-    fn a_record_that_is_cut_off_says_where() {
-        let (salting, index, term) = (Salting { salt: 1, chain: 2 }, LogIndex(7), Term(3));
+    fn truncated_record_error_names_missing_part() {
+        let (salting, index, term) = (ChecksumSeed { salt: 1, chain: 2 }, LogIndex(7), Term(3));
         let payload = Payload::Command(vec![1; 100].into());
         let entry = Entry { index, term, timestamp: Timestamp(0), payload };
         let mut out = Vec::new();
@@ -456,11 +456,11 @@ mod tests {
     }
 
     #[test]
-    fn a_record_says_no_more_than_its_kind_can() {
+    fn record_with_wrong_payload_for_kind_is_rejected() {
         let says = |kind: u8, payload: &'static [u8]| {
             let mut header = [0; RECORD_HEADER_BYTES];
             header[AT_KIND] = kind;
-            interpret(&header, Bytes::from_static(payload)).is_some()
+            parse_record(&header, Bytes::from_static(payload)).is_some()
         };
         for kind in [KIND_TRUNCATE, KIND_NOOP] {
             assert!(says(kind, &[]) && !says(kind, &[0; 8]), "kind {kind}");

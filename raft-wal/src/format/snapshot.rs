@@ -7,7 +7,10 @@
 use raft_core::{LogBase, LogIndex, LogPosition, Snapshot, Term, Timestamp};
 
 use super::record::{decode_membership, encode_membership};
-use super::{FORMAT_VERSION, SECTOR_BYTES, is_readable, put_u32, put_u64, seed, u32_at, u64_at};
+use super::{
+    FORMAT_VERSION, SECTOR_BYTES, checksum_seed, is_supported_version, put_u32, put_u64, u32_at,
+    u64_at,
+};
 
 /// The length of each chunk of the content, except the last.
 pub(crate) const CHUNK_BYTES: usize = 64 << 10;
@@ -67,7 +70,7 @@ pub(crate) fn decode_header(header: &[u8], directory: u128) -> Result<u64, &'sta
     if header_crc(header) != u32_at(header, AT_CRC) {
         return Err("its header does not match its checksum");
     }
-    if !is_readable(u32_at(header, AT_VERSION)) {
+    if !is_supported_version(u32_at(header, AT_VERSION)) {
         return Err("it was written by another version");
     }
     if header[AT_DIRECTORY..AT_DIRECTORY + 16] != directory.to_le_bytes() {
@@ -89,7 +92,7 @@ pub(crate) const fn footer_offset(content: u64) -> u64 {
 
 /// The checksum after a chunk.
 pub(crate) fn chunk_crc(salt: u64, content: u64, chunk: &[u8]) -> u32 {
-    crc32c::crc32c_append(seed(salt, content, 0), chunk)
+    crc32c::crc32c_append(checksum_seed(salt, content, 0), chunk)
 }
 
 /// Encodes the footer, with its length.
@@ -108,7 +111,7 @@ pub(crate) fn encode_footer(salt: u64, snapshot: &Snapshot) -> Vec<u8> {
     put_u64(&mut out, AT_LENGTH, *length);
     out[AT_DIGEST..AT_DIGEST + 16].copy_from_slice(&digest.to_le_bytes());
     out.extend_from_slice(&members);
-    let crc = crc32c::crc32c_append(seed(salt, 0, 0), &out[AT_MEMBERSHIP_BYTES..]);
+    let crc = crc32c::crc32c_append(checksum_seed(salt, 0, 0), &out[AT_MEMBERSHIP_BYTES..]);
     put_u32(&mut out, AT_FOOTER_CRC, crc);
     let bytes = u32::try_from(out.len()).expect("memory holds fewer than 2^32 members");
     out.extend_from_slice(&bytes.to_le_bytes());
@@ -124,7 +127,7 @@ pub(crate) fn decode_footer(footer: &[u8], salt: u64) -> Result<Snapshot, &'stat
     let Some((_, members)) = parts.filter(|_| footer.starts_with(FOOTER_MAGIC)) else {
         return Err("it does not end like a snapshot");
     };
-    let crc = crc32c::crc32c_append(seed(salt, 0, 0), &footer[AT_MEMBERSHIP_BYTES..]);
+    let crc = crc32c::crc32c_append(checksum_seed(salt, 0, 0), &footer[AT_MEMBERSHIP_BYTES..]);
     let whole = members.len() == u32_at(footer, AT_MEMBERSHIP_BYTES) as usize;
     if crc != u32_at(footer, AT_FOOTER_CRC) || !whole {
         return Err("its footer does not match its checksum");
@@ -154,7 +157,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn header_and_footer_come_back_and_every_changed_byte_is_noticed() {
+    fn header_and_footer_round_trip_and_detect_corruption() {
         let header = encode_header(7, 99);
         assert_eq!(decode_header(&header, 99), Ok(7));
         assert!(decode_header(&header, 98).is_err());
@@ -186,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn chunks_and_footer_follow_each_other() {
+    fn footer_offset_follows_last_chunk() {
         let chunk = CHUNK_BYTES as u64;
         assert_eq!(footer_offset(0), HEADER_BYTES as u64);
         assert_eq!(footer_offset(1), HEADER_BYTES as u64 + 5);

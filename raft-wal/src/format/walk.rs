@@ -7,7 +7,7 @@
 
 use raft_core::{GroupId, Membership};
 
-use super::batch::{BATCH_HEADER_BYTES, BatchHeader, Outcome, TRAILER_BYTES, read_trailer};
+use super::batch::{BATCH_HEADER_BYTES, BatchHeader, EndState, TRAILER_BYTES, read_trailer};
 use super::record::Record;
 use super::{SECTOR_BYTES, is_unwritten};
 
@@ -69,7 +69,7 @@ impl<'a> Walker<'a> {
     }
 
     /// Whether everything from here on is still the zeros of preallocation.
-    pub(crate) fn nothing_follows(&self) -> bool {
+    pub(crate) fn is_rest_unwritten(&self) -> bool {
         is_unwritten(&self.bytes[self.at..])
     }
 
@@ -78,54 +78,54 @@ impl<'a> Walker<'a> {
         let rest = &self.bytes[self.at..];
         let first_sector = &rest[..rest.len().min(SECTOR_BYTES)];
         if is_unwritten(first_sector) {
-            return Step::End(self.judge_missing_header());
+            return Step::End(self.classify_missing_header());
         }
         let Some(header) = BatchHeader::read(rest, self.salt, self.segment, self.offset()) else {
             // A sector arrives whole or not at all, and this one arrived: case 4 of `FORMAT.md`.
-            return damaged("a batch header does not match its checksum");
+            return damaged_end("a batch header does not match its checksum");
         };
         let frame = header.frame;
         if frame.previous_chain != self.chain || frame.sequence != self.sequence {
-            return damaged("a batch does not continue the one before it");
+            return damaged_end("a batch does not continue the one before it");
         }
-        let length = usize::try_from(header.length).ok().filter(|_| header.is_sound());
+        let length = usize::try_from(header.length).ok().filter(|_| header.is_consistent());
         let Some(bytes) = length.and_then(|length| rest.get(..length)) else {
-            return damaged("a batch header has a valid checksum and an impossible length");
+            return damaged_end("a batch header has a valid checksum and an impossible length");
         };
         let Some(chain) = header.verify(bytes) else {
-            return Step::End(self.judge_bad_body(&header, bytes));
+            return Step::End(self.classify_bad_body(&header, bytes));
         };
-        match header.records(bytes) {
+        match header.decode_records(bytes) {
             Ok(records) => {
                 self.at += bytes.len();
                 self.sequence += 1;
                 self.chain = chain;
                 Step::Batch(Batch { header, records })
             }
-            Err(what) => damaged(&format!("the batch's checksum is valid, but {what}")),
+            Err(what) => damaged_end(&format!("the batch's checksum is valid, but {what}")),
         }
     }
 
     /// Classifies a header sector of zeros: a clean end, a torn write or corruption.
-    fn judge_missing_header(&self) -> End {
-        if self.nothing_follows() {
+    fn classify_missing_header(&self) -> End {
+        if self.is_rest_unwritten() {
             return End::Clean;
         }
-        match self.proof_of_durability(SECTOR_BYTES) {
+        match self.find_durability_proof(SECTOR_BYTES) {
             Some(proof) => End::Damaged { what: format!("a batch header is gone; {proof}") },
-            None => self.torn(),
+            None => self.torn_end(),
         }
     }
 
     /// Classifies a batch with a valid header and a bad body: a torn write or corruption.
-    fn judge_bad_body(&self, header: &BatchHeader, bytes: &[u8]) -> End {
-        let diagnosis = header.records(bytes).err();
+    fn classify_bad_body(&self, header: &BatchHeader, bytes: &[u8]) -> End {
+        let diagnosis = header.decode_records(bytes).err();
         let diagnosis = diagnosis.unwrap_or_else(|| "its padding or trailer changed".to_owned());
-        if let Some(proof) = self.proof_of_durability(bytes.len()) {
+        if let Some(proof) = self.find_durability_proof(bytes.len()) {
             return End::Damaged { what: format!("a batch is damaged: {diagnosis}; {proof}") };
         }
         if bytes.chunks(SECTOR_BYTES).any(is_unwritten) {
-            return self.torn();
+            return self.torn_end();
         }
         let what = format!(
             "the last batch is damaged: {diagnosis}; all of its sectors were written, so this is \
@@ -137,15 +137,15 @@ impl<'a> Walker<'a> {
     /// The outcome of the last batch of the segment, if it is still known although the batch here
     /// is damaged. It comes from the header or the trailer of the last batch, and counts only if no
     /// batch after them could have lost both.
-    pub(crate) fn surviving_outcome(&self) -> Option<Outcome> {
-        let mut last: Option<(u64, Outcome)> = None;
+    pub(crate) fn salvage_end_state(&self) -> Option<EndState> {
+        let mut last: Option<(u64, EndState)> = None;
         let mut told = self.at;
         for (n, sector) in self.bytes[self.at..].chunks_exact(SECTOR_BYTES).enumerate() {
             let at = self.at + n * SECTOR_BYTES;
             let header = BatchHeader::read(sector, self.salt, self.segment, at as u64);
             let header = header.and_then(|header| {
                 let end = at.checked_add(usize::try_from(header.length).ok()?)?;
-                let fits = header.is_sound() && end <= self.bytes.len();
+                let fits = header.is_consistent() && end <= self.bytes.len();
                 fits.then_some((header.frame.sequence, header.outcome, end))
             });
             let end = at + SECTOR_BYTES;
@@ -166,14 +166,14 @@ impl<'a> Walker<'a> {
     }
 
     /// Salvages the last membership change after the damage, as far as batches are readable there.
-    pub(crate) fn surviving_members(&self) -> Option<Membership> {
+    pub(crate) fn salvage_membership(&self) -> Option<Membership> {
         let (mut at, mut members) = (self.at, None);
         while let Some(rest) = self.bytes.get(at..).filter(|rest| rest.len() >= SECTOR_BYTES) {
             let header = BatchHeader::read(rest, self.salt, self.segment, at as u64);
-            let batch = header.filter(BatchHeader::is_sound).and_then(|header| {
+            let batch = header.filter(BatchHeader::is_consistent).and_then(|header| {
                 let bytes = rest.get(..usize::try_from(header.length).ok()?)?;
                 header.verify(bytes)?;
-                Some((bytes.len(), header.records(bytes).ok()?))
+                Some((bytes.len(), header.decode_records(bytes).ok()?))
             });
             let (length, records) = batch.unwrap_or((SECTOR_BYTES, Vec::new()));
             members =
@@ -184,12 +184,12 @@ impl<'a> Walker<'a> {
     }
 
     /// Salvages the successor's id from the seal, if that is readable after the damage.
-    pub(crate) fn surviving_seal(&self) -> Option<u64> {
+    pub(crate) fn salvage_seal(&self) -> Option<u64> {
         let rest = &self.bytes[self.at..];
         rest.chunks_exact(SECTOR_BYTES).enumerate().find_map(|(n, sector)| {
             let at = (self.at + n * SECTOR_BYTES) as u64;
             let header = BatchHeader::read(sector, self.salt, self.segment, at)?;
-            match header.records(sector).ok()?.as_slice() {
+            match header.decode_records(sector).ok()?.as_slice() {
                 [(_, Record::Seal(next))] => Some(*next),
                 _ => None,
             }
@@ -198,7 +198,7 @@ impl<'a> Walker<'a> {
 
     /// Searches after the next `skip` bytes for a batch that was written when the bytes here were
     /// durable.
-    fn proof_of_durability(&self, skip: usize) -> Option<String> {
+    fn find_durability_proof(&self, skip: usize) -> Option<String> {
         let mut at = self.at + skip;
         while let Some(sector) = self.bytes.get(at..at + BATCH_HEADER_BYTES) {
             let header = BatchHeader::read(sector, self.salt, self.segment, at as u64);
@@ -210,7 +210,7 @@ impl<'a> Walker<'a> {
         None
     }
 
-    fn torn(&self) -> End {
+    fn torn_end(&self) -> End {
         let rest = &self.bytes[self.at..];
         let mut sectors = rest.chunks(SECTOR_BYTES);
         let written = sectors.rposition(|sector| !is_unwritten(sector)).map_or(0, |n| n + 1);
@@ -218,7 +218,7 @@ impl<'a> Walker<'a> {
     }
 }
 
-fn damaged(what: &str) -> Step {
+fn damaged_end(what: &str) -> Step {
     Step::End(End::Damaged { what: what.to_owned() })
 }
 
@@ -234,7 +234,7 @@ mod tests {
 
     /// A segment of three batches, the middle one of four sectors. `durable` returns the durable
     /// offset in each batch, given the offset of the batch.
-    fn segment(durable: impl Fn(u64) -> u64) -> Vec<u8> {
+    fn build_segment(durable: impl Fn(u64) -> u64) -> Vec<u8> {
         let mut bytes = vec![0; START + 8 * SECTOR_BYTES];
         let (mut at, mut chain) = (START, 9);
         for (sequence, records) in [3, 15, 3].into_iter().enumerate() {
@@ -253,15 +253,15 @@ mod tests {
                 encoder.hard_state(GroupId(0), HardState { term, voted_for: None });
                 encoder.truncate(GroupId(0), LogIndex(n));
             }
-            chain = encoder.finish(outcome(sequence as u64));
+            chain = encoder.finish(end_state(sequence as u64));
             bytes[at..at + out.len()].copy_from_slice(&out);
             at += out.len();
         }
         bytes
     }
 
-    fn outcome(sequence: u64) -> Outcome {
-        Outcome { last: LogPosition::new(Term(1), LogIndex(sequence)), ..Outcome::default() }
+    fn end_state(sequence: u64) -> EndState {
+        EndState { last: LogPosition::new(Term(1), LogIndex(sequence)), ..EndState::default() }
     }
 
     fn walk(bytes: &[u8]) -> (usize, u64, End) {
@@ -275,22 +275,25 @@ mod tests {
         unreachable!("a walk ends")
     }
 
-    fn erase(bytes: &mut [u8], sector: usize) {
+    fn zero_sector(bytes: &mut [u8], sector: usize) {
         bytes[START + sector * SECTOR_BYTES..][..SECTOR_BYTES].fill(0);
     }
 
     // The first batch is sector 0, the second the sectors 1 to 4, the third sector 5.
     #[test]
-    fn a_whole_segment_ends_clean() {
-        assert_eq!(walk(&segment(|own| own)), (3, (START + 6 * SECTOR_BYTES) as u64, End::Clean));
+    fn intact_segment_ends_clean() {
+        assert_eq!(
+            walk(&build_segment(|own| own)),
+            (3, (START + 6 * SECTOR_BYTES) as u64, End::Clean)
+        );
     }
 
     #[test]
-    fn missing_sectors_of_the_last_batch_are_torn() {
+    fn missing_sector_in_last_batch_is_torn_write() {
         for sector in 1..5 {
-            let mut bytes = segment(|own| own);
-            erase(&mut bytes, 5);
-            erase(&mut bytes, sector);
+            let mut bytes = build_segment(|own| own);
+            zero_sector(&mut bytes, 5);
+            zero_sector(&mut bytes, sector);
             let (batches, _, end) = walk(&bytes);
             assert_eq!(batches, 1);
             assert!(matches!(end, End::Torn { .. }), "{sector}: {end:?}");
@@ -298,29 +301,29 @@ mod tests {
     }
 
     #[test]
-    fn missing_sectors_before_a_batch_that_knew_them_durable_are_damage() {
+    fn missing_sector_proven_durable_is_corruption() {
         for sector in 0..5 {
-            let mut bytes = segment(|own| own);
-            erase(&mut bytes, sector);
+            let mut bytes = build_segment(|own| own);
+            zero_sector(&mut bytes, sector);
             let (_, _, end) = walk(&bytes);
             assert!(matches!(end, End::Damaged { .. }), "{sector}: {end:?}");
         }
     }
 
     #[test]
-    fn missing_sectors_before_batches_of_the_same_sync_are_torn() {
+    fn missing_sector_within_last_sync_is_torn_write() {
         for sector in 0..5 {
-            let mut bytes = segment(|_| START as u64);
-            erase(&mut bytes, sector);
+            let mut bytes = build_segment(|_| START as u64);
+            zero_sector(&mut bytes, sector);
             let (_, _, end) = walk(&bytes);
             assert!(matches!(end, End::Torn { .. }), "{sector}: {end:?}");
         }
     }
 
     #[test]
-    fn a_changed_sector_is_damage_wherever_it_is() {
+    fn bit_flip_in_any_batch_is_corruption() {
         for at in (START..START + 6 * SECTOR_BYTES).step_by(3) {
-            let mut bytes = segment(|_| START as u64);
+            let mut bytes = build_segment(|_| START as u64);
             bytes[at] ^= 0x10;
             let (_, _, end) = walk(&bytes);
             assert!(matches!(end, End::Damaged { .. }), "{at}: {end:?}");
@@ -331,17 +334,17 @@ mod tests {
     /// both header and trailer destroys it. Only a last batch of a single sector can lose both in
     /// one sector.
     #[test]
-    fn the_last_outcome_survives_damage_to_either_of_its_copies() {
+    fn end_state_survives_damage_to_header_or_trailer() {
         let survivor = |bytes: &[u8]| {
             let mut walker = Walker::new(bytes, SALT, 1, START, 9);
             while matches!(walker.step(), Step::Batch(_)) {}
-            walker.surviving_outcome()
+            walker.salvage_end_state()
         };
-        let whole = segment(|own| own);
+        let whole = build_segment(|own| own);
         for at in START..START + 6 * SECTOR_BYTES {
             let mut bytes = whole.clone();
             bytes[at] ^= 4;
-            assert_eq!(survivor(&bytes), Some(outcome(2)), "{at}");
+            assert_eq!(survivor(&bytes), Some(end_state(2)), "{at}");
         }
         let mut bytes = whole.clone();
         bytes[START + 5 * SECTOR_BYTES..][..SECTOR_BYTES].fill(0xA5);
@@ -349,27 +352,27 @@ mod tests {
         let mut bytes = whole;
         bytes[START + 5 * SECTOR_BYTES..][..SECTOR_BYTES].fill(0);
         bytes[START + SECTOR_BYTES + 7] ^= 1;
-        assert_eq!(survivor(&bytes), Some(outcome(1)), "the last batch never arrived");
+        assert_eq!(survivor(&bytes), Some(end_state(1)), "the last batch never arrived");
     }
 
     /// The outcome counts up to the last byte of the file, but not if its batch is truncated.
     #[test]
-    fn an_outcome_survives_at_the_very_end_and_not_if_its_batch_is_cut_off() {
-        let survivor = |bytes: &[u8]| Walker::new(bytes, SALT, 1, START, 9).surviving_outcome();
-        let mut full = segment(|own| own);
+    fn end_state_is_salvaged_at_eof_unless_truncated() {
+        let survivor = |bytes: &[u8]| Walker::new(bytes, SALT, 1, START, 9).salvage_end_state();
+        let mut full = build_segment(|own| own);
         full.truncate(START + 6 * SECTOR_BYTES);
         full[START + 5 * SECTOR_BYTES + 10] ^= 1;
-        assert_eq!(survivor(&full), Some(outcome(2)), "the trailer tells");
+        assert_eq!(survivor(&full), Some(end_state(2)), "the trailer tells");
         for sectors in 2..5 {
-            let mut cut_off = segment(|own| own);
+            let mut cut_off = build_segment(|own| own);
             cut_off.truncate(START + sectors * SECTOR_BYTES);
             assert_eq!(survivor(&cut_off), None, "something follows that is not all there");
         }
     }
 
     #[test]
-    fn a_recycled_block_does_not_validate() {
-        let bytes = segment(|own| own);
+    fn batch_with_other_salt_segment_or_chain_is_rejected() {
+        let bytes = build_segment(|own| own);
         let mut other_salt = Walker::new(&bytes, SALT + 1, 1, START, 9);
         assert!(matches!(other_salt.step(), Step::End(End::Damaged { .. })));
         let mut other_segment = Walker::new(&bytes, SALT, 2, START, 9);

@@ -2,11 +2,11 @@
 
 use raft_core::{Entry, HardState, Incarnation, LogPosition, Membership, Snapshot};
 
-use super::{SegmentSummary, unknown_members};
+use super::{SegmentSummary, placeholder_membership};
 use crate::error::OpenError;
-use crate::identity::{Identity, Stored};
+use crate::identity::{Identity, StoredIdentity};
 use crate::recovery::plan::Plan;
-use crate::recovery::{Damage, RecoveryReport, is_put_aside};
+use crate::recovery::{Damage, RecoveryReport, is_quarantined};
 
 /// The result of [`Inspector::inspect`](super::Inspector::inspect).
 #[derive(Debug)]
@@ -157,7 +157,7 @@ pub struct Opening {
 }
 
 impl IdentitySummary {
-    pub(super) fn of(stored: &Stored, intact: bool) -> Self {
+    pub(super) fn from_stored(stored: &StoredIdentity, intact: bool) -> Self {
         Self {
             identity: stored.identity.clone(),
             established: stored.established,
@@ -169,26 +169,26 @@ impl IdentitySummary {
 
 impl Inspection {
     /// Adds what a start would do.
-    pub(super) fn expect(&mut self, plan: &Plan) {
-        let at_end = plan.log.state.end().membership;
-        if at_end != unknown_members() {
+    pub(super) fn record_plan(&mut self, plan: &Plan) {
+        let at_end = plan.log.state.end_base().membership;
+        if at_end != placeholder_membership() {
             self.members = Some(at_end);
         }
         for file in &mut self.files {
-            file.fate = fate_in(plan, &file.name);
+            file.fate = planned_action(plan, &file.name);
         }
     }
 
     /// Marks temporary files as removed: a start removes them as soon as it knows the owner of the
     /// directory.
-    pub(super) fn expect_temporary_files_to_go(&mut self) {
+    pub(super) fn mark_temporary_files_removed(&mut self) {
         for file in self.files.iter_mut().filter(|file| matches!(file.kind, FileKind::Temporary)) {
             file.fate = Fate::Removed;
         }
     }
 
     /// Damage that makes a whole file unusable, except what `known` has already.
-    pub(super) fn damages_of_files(&self, known: &[Damage]) -> Vec<Damage> {
+    pub(super) fn whole_file_damages(&self, known: &[Damage]) -> Vec<Damage> {
         let damage = |file: &FileSummary| {
             let what = match &file.kind {
                 FileKind::Snapshot(Err(what)) | FileKind::Unreadable(what) => what.clone(),
@@ -215,10 +215,10 @@ impl Inspection {
 }
 
 impl Opening {
-    pub(super) fn of(plan: &Plan, identity_intact: bool) -> Self {
+    pub(super) fn from_plan(plan: &Plan, identity_intact: bool) -> Self {
         let Plan { restored, rewritten, report, .. } = plan;
         let mut report = report.clone();
-        report.conclude(restored, identity_intact);
+        report.finalize(restored, identity_intact);
         let base = restored.base.position;
         Self {
             report,
@@ -233,14 +233,14 @@ impl Opening {
     }
 }
 
-fn fate_in(plan: &Plan, name: &String) -> Fate {
+fn planned_action(plan: &Plan, name: &String) -> Fate {
     if plan.rewritten.as_ref() == Some(name) && !plan.broken.contains(name) {
         Fate::WrittenAgain
     } else if plan.obsolete.contains(name) {
         Fate::Removed
     } else if plan.broken.contains(name) {
         Fate::PutAside
-    } else if !plan.broken.is_empty() && !plan.puts_aside_again && is_put_aside(name) {
+    } else if !plan.broken.is_empty() && !plan.puts_aside_again && is_quarantined(name) {
         Fate::Removed
     } else {
         Fate::Stays

@@ -9,7 +9,7 @@ use rustix::fs::FlockOperation;
 
 use crate::disk::DiskFile;
 use crate::error::{DiskError, OpenError};
-use crate::file_disk::{LOCK_FILE, RealFile, list, open_regular, take_lock, unlock};
+use crate::file_disk::{LOCK_FILE, RealFile, list, open_regular, try_flock, unlock};
 
 /// All files of a directory at one moment, kept open since then.
 ///
@@ -26,15 +26,15 @@ impl OpenedFiles {
     /// Opens all files, and creates nothing. Holds the lock only until all files are open. Without
     /// a `LOCK` file, as in a copy, there is no other process to lock out.
     pub(super) fn open(dir: &Path) -> Result<Self, OpenError> {
-        let failed = |doing| DiskError::of(doing, &dir.display().to_string());
+        let failed = |doing| DiskError::context(doing, &dir.display().to_string());
         File::open(dir).map_err(failed("open"))?;
         let lock = match open_regular(&dir.join(LOCK_FILE)) {
             Ok(lock) => Some(lock),
             Err(error) if error.kind() == io::ErrorKind::NotFound => None,
-            Err(error) => return Err(DiskError::of("open", LOCK_FILE)(error).into()),
+            Err(error) => return Err(DiskError::context("open", LOCK_FILE)(error).into()),
         };
         if let Some(lock) = &lock {
-            take_lock(lock, FlockOperation::NonBlockingLockShared, dir)?;
+            try_flock(lock, FlockOperation::NonBlockingLockShared, dir)?;
         }
         let names = list(dir).map_err(failed("list"))?;
         // If a file cannot be opened, a later read tries again and reports the error.

@@ -6,74 +6,74 @@ use std::sync::Arc;
 use super::opened::OpenedFiles;
 use crate::disk::{Disk, DiskFile};
 
-type Watcher = Arc<dyn Fn(u64) + Send + Sync>;
+type ProgressCallback = Arc<dyn Fn(u64) + Send + Sync>;
 
 /// Passes reads on and reports their length; refuses everything else.
-pub(super) struct ReadOnly {
-    files: Files,
-    watcher: Option<Watcher>,
+pub(super) struct ReadOnlyDisk {
+    files: FileSource,
+    watcher: Option<ProgressCallback>,
 }
 
 /// The source of the files.
-pub(super) enum Files {
+pub(super) enum FileSource {
     Disk(Arc<dyn Disk>),
     Opened(OpenedFiles),
 }
 
-impl ReadOnly {
-    pub(super) fn new(files: Files) -> Self {
+impl ReadOnlyDisk {
+    pub(super) fn new(files: FileSource) -> Self {
         Self { files, watcher: None }
     }
 
-    pub(super) fn watch(&mut self, watcher: Watcher) {
+    pub(super) fn set_progress_callback(&mut self, watcher: ProgressCallback) {
         self.watcher = Some(watcher);
     }
 }
 
-fn refused<T>() -> io::Result<T> {
+fn read_only_error<T>() -> io::Result<T> {
     Err(io::ErrorKind::ReadOnlyFilesystem.into())
 }
 
-impl Disk for ReadOnly {
+impl Disk for ReadOnlyDisk {
     fn list(&self) -> io::Result<Vec<String>> {
         match &self.files {
-            Files::Disk(disk) => disk.list(),
-            Files::Opened(files) => Ok(files.names()),
+            FileSource::Disk(disk) => disk.list(),
+            FileSource::Opened(files) => Ok(files.names()),
         }
     }
 
     fn create(&self, _name: &str) -> io::Result<Box<dyn DiskFile>> {
-        refused()
+        read_only_error()
     }
 
     fn open(&self, name: &str) -> io::Result<Box<dyn DiskFile>> {
         let file = match &self.files {
-            Files::Disk(disk) => disk.open(name)?,
-            Files::Opened(files) => files.file(name)?,
+            FileSource::Disk(disk) => disk.open(name)?,
+            FileSource::Opened(files) => files.file(name)?,
         };
         Ok(Box::new(ReadOnlyFile { file, watcher: self.watcher.clone() }))
     }
 
     fn rename(&self, _from: &str, _to: &str) -> io::Result<()> {
-        refused()
+        read_only_error()
     }
 
     fn remove(&self, _name: &str) -> io::Result<()> {
-        refused()
+        read_only_error()
     }
 
     fn sync_directory(&self) -> io::Result<()> {
-        refused()
+        read_only_error()
     }
 
     fn random(&self) -> io::Result<u64> {
-        refused()
+        read_only_error()
     }
 }
 
 struct ReadOnlyFile {
     file: Box<dyn DiskFile>,
-    watcher: Option<Watcher>,
+    watcher: Option<ProgressCallback>,
 }
 
 impl DiskFile for ReadOnlyFile {
@@ -92,11 +92,11 @@ impl DiskFile for ReadOnlyFile {
     }
 
     fn write_at(&self, _bytes: &[u8], _offset: u64) -> io::Result<usize> {
-        refused()
+        read_only_error()
     }
 
     fn sync(&self) -> io::Result<()> {
-        refused()
+        read_only_error()
     }
 }
 
@@ -109,11 +109,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn everything_that_changes_something_is_refused() {
+    fn read_only_disk_rejects_all_mutations() {
         let disk = SimDisk::new(1);
         disk.put("file", vec![7; 100]);
         let operations = disk.stats().operations;
-        let read_only = ReadOnly::new(Files::Disk(Arc::new(disk.for_this_life())));
+        let read_only = ReadOnlyDisk::new(FileSource::Disk(Arc::new(disk.for_this_life())));
         let file = read_only.open("file").unwrap();
         let mut content = [0; 100];
         assert_eq!((file.bytes().unwrap(), file.read_at(&mut content, 0).unwrap()), (100, 100));

@@ -5,7 +5,7 @@ use std::vec;
 
 use raft_core::{GroupId, HardState, Incarnation, LogIndex, LogPosition};
 
-use super::{ReadOnly, Record};
+use super::{ReadOnlyDisk, Record};
 use crate::disk::NamedFile;
 use crate::error::OpenError;
 use crate::format::BLOCK_BYTES;
@@ -61,7 +61,7 @@ pub struct SegmentSummary {
 }
 
 impl SegmentSummary {
-    pub(super) fn of(scan: &Scan) -> Self {
+    pub(super) fn from_scan(scan: &Scan) -> Self {
         let header = scan.header.as_ref();
         let copies = match header {
             None => 0,
@@ -91,7 +91,7 @@ impl SegmentSummary {
             batches: scan.batches.len() as u64,
             records: records().count() as u64,
             entries: first.zip(last),
-            last: scan.outcome().last,
+            last: scan.end_state().last,
             data_end: scan.link.end,
             untouched: scan.untouched,
             torn_bytes: scan.torn_bytes,
@@ -115,7 +115,7 @@ impl SegmentContent {
             let mut offset = batch.offset + BATCH_HEADER_BYTES as u64;
             batch.records.into_iter().map(move |(group, record)| {
                 let located = LocatedRecord { offset, group, record };
-                offset += located.record.bytes();
+                offset += located.record.encoded_len();
                 located
             })
         })
@@ -141,7 +141,7 @@ pub struct LocatedRecord {
 
 /// The segments of a directory: see [`Inspector::segments`](super::Inspector::segments).
 pub struct Segments<'a> {
-    pub(super) disk: &'a ReadOnly,
+    pub(super) disk: &'a ReadOnlyDisk,
     pub(super) directory: u128,
     pub(super) files: vec::IntoIter<SegmentFile>,
     pub(super) replaced: Vec<String>,
@@ -165,14 +165,14 @@ impl Iterator for Segments<'_> {
         let file = self.files.next()?;
         let scan = Scan::read(self.disk, file, self.directory);
         Some(scan.map(|scan| {
-            let summary = SegmentSummary::of(&scan);
+            let summary = SegmentSummary::from_scan(&scan);
             SegmentContent { summary, batches: scan.batches }
         }))
     }
 }
 
 /// The directory id in the header of a segment.
-pub(super) fn directory_of(disk: &ReadOnly, name: &str) -> Option<u128> {
+pub(super) fn read_directory_id(disk: &ReadOnlyDisk, name: &str) -> Option<u128> {
     let (bytes, _) = NamedFile::read(disk, name, HEADER_BYTES_LOOKED_AT).ok()?;
     SegmentHeader::decode(&bytes).ok().map(|(header, _)| header.directory)
 }

@@ -5,40 +5,40 @@ use std::sync::Arc;
 
 use raft_core::{Entry, GroupId, LogIndex};
 
-use super::continued::{Sealed, Tail, TailBatch};
-use super::segment::{data_bytes, write_again};
+use super::recovered::{SealedSegment, Tail, TailBatch};
+use super::segment::{data_bytes, rewrite_tail};
 use super::{Log, WalError};
 use crate::config::SEGMENT_BYTES_MAX;
 use crate::disk::{remove, sync_directory};
 use crate::format::header::SegmentHeader;
 use crate::format::record::{Record, entry_bytes};
-use crate::scrub::{ScrubJob, Scrubbed, Target};
+use crate::scrub::{ScrubJob, ScrubTarget, Scrubbed};
 use crate::state::LogState;
 
 impl Log {
     /// The next scrub, which checks old data for corruption: each sealed segment and each snapshot
     /// in turn. `None` if there are none.
     pub fn next_scrub(&mut self) -> Option<ScrubJob> {
-        let target = match self.snapshots.damaged() {
-            Some(snapshot) => Target::Snapshot(snapshot),
-            None => self.next_in_turn()?,
+        let target = match self.snapshots.next_damaged() {
+            Some(snapshot) => ScrubTarget::Snapshot(snapshot),
+            None => self.next_scrub_target()?,
         };
         let (disk, directory) = (Arc::clone(&self.disk), self.header.directory);
         Some(ScrubJob { disk, directory, snapshots: self.snapshots.clone(), target })
     }
 
-    fn next_in_turn(&mut self) -> Option<Target> {
+    fn next_scrub_target(&mut self) -> Option<ScrubTarget> {
         let held = self.snapshots.held();
         let places = self.sealed.len() + held.len();
         let turn = self.scrub_turn.checked_rem(places)?;
         self.scrub_turn = turn + 1;
         Some(match self.sealed.get(turn) {
-            Some(Sealed { name, header, .. }) => {
+            Some(SealedSegment { name, header, .. }) => {
                 let next = self.sealed.get(turn + 1).map_or(&self.header, |it| &it.header);
                 let link = next.previous?;
-                Target::Segment { name: name.clone(), id: header.id, link }
+                ScrubTarget::Segment { name: name.clone(), id: header.id, link }
             }
-            None => Target::Snapshot(held.get(turn - self.sealed.len())?.clone()),
+            None => ScrubTarget::Snapshot(held.get(turn - self.sealed.len())?.clone()),
         })
     }
 
@@ -50,20 +50,20 @@ impl Log {
     pub fn scrubbed(&mut self, scrubbed: &Scrubbed) -> Result<Repair, WalError> {
         let Some(damage) = &scrubbed.damage else { return Ok(Repair::None) };
         let id = match &scrubbed.target {
-            Target::Snapshot(snapshot) => {
+            ScrubTarget::Snapshot(snapshot) => {
                 tracing::error!(%damage, "a snapshot was damaged at rest");
-                self.snapshots.reported(snapshot.id());
+                self.snapshots.mark_reported(snapshot.id());
                 return Ok(Repair::Snapshot);
             }
-            Target::Segment { id, .. } => *id,
+            ScrubTarget::Segment { id, .. } => *id,
         };
         let Some(place) = self.sealed.iter().position(|it| it.header.id == id) else {
             return Ok(Repair::None); // The segment has been dropped since.
         };
         tracing::error!(%damage, "a segment was damaged at rest");
         let base = self.state.base().position.index;
-        if place < self.count_not_needed(base) {
-            return match self.unless_poisoned(|log| log.drop_behind_snapshot(base)) {
+        if place < self.count_obsolete(base) {
+            return match self.with_poison_guard(|log| log.remove_covered_segments(base)) {
                 Ok(false) => Ok(Repair::Snapshot),
                 Err(error) if !error.is_no_space() => Err(error),
                 _ => Ok(Repair::None),
@@ -83,18 +83,18 @@ impl Log {
     /// or the snapshot before them is missing. The next scrub finds the damage again.
     pub fn rewrite(&mut self, entries: &[Entry]) -> Result<(), WalError> {
         let refused = |reason: &str| Err(WalError::Refused { reason: reason.to_owned() });
-        self.unless_poisoned(Self::sync_segment)?;
-        let (place, tail) = match self.plan_rewriting(entries) {
+        self.with_poison_guard(Self::sync_segment)?;
+        let (place, tail) = match self.plan_rewrite(entries) {
             Ok(plan) => plan,
             Err(reason) => return refused(reason),
         };
         let index = tail.header.base.position.index;
         if tail.header.previous.is_none()
-            && !self.unless_poisoned(|log| log.snapshots.ascertain(index))?
+            && !self.with_poison_guard(|log| log.snapshots.ensure_snapshot_durable(index))?
         {
             return refused("entries behind a snapshot that is not there");
         }
-        self.unless_poisoned(|log| log.try_rewrite(place, tail))
+        self.with_poison_guard(|log| log.try_rewrite(place, tail))
     }
 
     /// Plans the rewriting of these entries: returns how many sealed segments stay, and what
@@ -103,11 +103,12 @@ impl Log {
     /// # Errors
     /// The reason why these entries cannot be rewritten: they are not those of this log, the state
     /// before them is not certain, or they do not fit into a segment.
-    fn plan_rewriting(&self, entries: &[Entry]) -> Result<(usize, Tail), &'static str> {
+    fn plan_rewrite(&self, entries: &[Entry]) -> Result<(usize, Tail), &'static str> {
         const OTHERS: &str = "entries that are not those of this log";
         let first = entries.first().map_or(self.state.last().index.next(), |entry| entry.index);
         let after = first.prev();
-        let begins_there = |it: &Sealed| it.is_beginning && it.header.base.position.index == after;
+        let begins_there =
+            |it: &SealedSegment| it.is_beginning && it.header.base.position.index == after;
         let (place, header) = if self.state.base().position.index == after {
             let first_id = self.sealed.front().map_or(&self.header, |it| &it.header).first_id;
             let (base, hard_state) = (self.state.base().clone(), self.state.hard_state());
@@ -118,26 +119,27 @@ impl Log {
             (place, self.sealed[place].header.clone())
         };
         // The new segment keeps the record of losses, even if the old one was written before them.
-        let (id, repairs) = (self.segment.id + 1, self.state.repairs());
+        let (id, repairs) = (self.segment.id + 1, self.state.loss_record());
         let header = SegmentHeader { id, repairs, ..header };
         let mut state = LogState::at_start_of(&header);
-        let batches = self.batches_of(entries, &mut state, self.state.group());
+        let batches = self.split_into_batches(entries, &mut state, self.state.group());
         let batches = batches.map_err(|_| OTHERS)?;
         let fits = data_bytes(&batches) <= SEGMENT_BYTES_MAX;
         fits.then_some(()).ok_or("more than a segment can be made to hold")?;
-        let is_this = state.end() == self.state.end() && state.outcome() == self.state.outcome();
+        let is_this = state.end_base() == self.state.end_base()
+            && state.end_state() == self.state.end_state();
         is_this.then_some((place, Tail { header, batches })).ok_or(OTHERS)
     }
 
     fn try_rewrite(&mut self, place: usize, tail: Tail) -> Result<(), WalError> {
-        let number = self.spare_number();
+        let number = self.next_temp_number();
         let (segment, header) =
-            write_again(&self.disk, self.segment_bytes, tail, number, &mut self.buffer)
-                .map_err(WalError::of_new_file)?;
+            rewrite_tail(&self.disk, self.segment_bytes, tail, number, &mut self.buffer)
+                .map_err(WalError::from_allocation)?;
         let before = std::mem::replace(&mut self.segment, segment);
         self.header = header;
         self.is_beginning = true;
-        for Sealed { name, .. } in self.sealed.drain(place..) {
+        for SealedSegment { name, .. } in self.sealed.drain(place..) {
             remove(self.disk.as_ref(), &name)?;
         }
         remove(self.disk.as_ref(), &before.file.name)?;
@@ -146,7 +148,7 @@ impl Log {
 
     /// Splits entries into batches of the usual size, after `state`. Adds the vote if `state` lacks
     /// it.
-    fn batches_of(
+    fn split_into_batches(
         &self,
         entries: &[Entry],
         state: &mut LogState,
@@ -170,7 +172,7 @@ impl Log {
             for (group, record) in &records {
                 state.apply_record(*group, record)?;
             }
-            Ok(TailBatch { outcome: state.outcome(), records })
+            Ok(TailBatch { outcome: state.end_state(), records })
         };
         batches.into_iter().filter(|records| !records.is_empty()).map(with_outcome).collect()
     }

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use super::continued::{Tail, TailBatch};
-use crate::disk::{Disk, NamedFile, discard, random, sync_directory};
+use super::recovered::{Tail, TailBatch};
+use crate::disk::{Disk, NamedFile, random, remove_best_effort, sync_directory};
 use crate::error::{DiskError, WalError};
-use crate::format::batch::{Encoder, Frame, Outcome, batch_bytes};
+use crate::format::batch::{Encoder, EndState, Frame, batch_bytes};
 use crate::format::header::{SegmentHeader, segment_name};
 use crate::format::{BLOCK_BYTES, FORMAT_VERSION, SMALL_BATCH_BYTES, round_up};
 use crate::spare::{Spare, SpareJob};
@@ -30,7 +30,7 @@ pub(super) struct Segment {
 }
 
 impl Segment {
-    pub(super) fn frame(&self) -> Frame {
+    pub(super) fn next_frame(&self) -> Frame {
         Frame {
             salt: self.salt,
             segment: self.id,
@@ -42,7 +42,7 @@ impl Segment {
     }
 
     /// Writes a finished batch to the end.
-    pub(super) fn put(&mut self, batch: &[u8], chain: u32) -> Result<(), DiskError> {
+    pub(super) fn write_batch(&mut self, batch: &[u8], chain: u32) -> Result<(), DiskError> {
         self.file.write(batch, self.end)?;
         self.advance(batch, chain);
         Ok(())
@@ -58,10 +58,10 @@ impl Segment {
     /// That happens even inside a file, on a copy-on-write file system (btrfs, ZFS). A part of the
     /// batch may then be on disk. Recovery treats it as torn only if nothing but the rest of it
     /// follows, so no other batch may replace it.
-    pub(super) fn put_or_keep(&mut self, batch: &[u8], chain: u32) -> Result<(), DiskError> {
+    pub(super) fn write_or_buffer(&mut self, batch: &[u8], chain: u32) -> Result<(), DiskError> {
         if self.kept.is_empty() {
             match self.file.write(batch, self.end) {
-                Err(error) if error.is_full() => self.kept = batch.to_vec(),
+                Err(error) if error.is_disk_full() => self.kept = batch.to_vec(),
                 written => written?,
             }
         } else {
@@ -79,7 +79,7 @@ impl Segment {
     pub(super) fn sync(&mut self) -> Result<(), WalError> {
         if !self.kept.is_empty() {
             let start = self.end - self.kept.len() as u64;
-            self.file.write(&self.kept, start).map_err(WalError::of_new_file)?;
+            self.file.write(&self.kept, start).map_err(WalError::from_allocation)?;
             self.kept = Vec::new();
         }
         Ok(self.sync_file()?)
@@ -94,13 +94,14 @@ impl Segment {
 
 /// The bytes that batches take on disk.
 pub(super) fn data_bytes(batches: &[TailBatch]) -> u64 {
-    let records = |batch: &TailBatch| batch.records.iter().map(|(_, record)| record.bytes()).sum();
+    let records =
+        |batch: &TailBatch| batch.records.iter().map(|(_, record)| record.encoded_len()).sum();
     batches.iter().map(|batch| batch_bytes(records(batch))).sum()
 }
 
 /// Writes a header and batches into a new segment, which gets its name once all of it is durable.
 /// Returns the header with the number and salt of the new segment.
-pub(super) fn write_again(
+pub(super) fn rewrite_tail(
     disk: &Arc<dyn Disk>,
     segment_bytes: u64,
     tail: Tail,
@@ -109,60 +110,60 @@ pub(super) fn write_again(
 ) -> Result<(Segment, SegmentHeader), DiskError> {
     let Tail { mut header, batches } = tail;
     let data = data_bytes(&batches);
-    let needed = header.bytes() + data + SMALL_BATCH_BYTES + reserve_bytes(segment_bytes);
+    let needed = header.encoded_len() + data + SMALL_BATCH_BYTES + reserve_bytes(segment_bytes);
     let bytes = segment_file_bytes(segment_bytes, needed);
-    let spare = SpareJob { disk: Arc::clone(disk), number, bytes }.prepare()?;
+    let spare = SpareJob { disk: Arc::clone(disk), number, bytes }.preallocate()?;
     header.version = FORMAT_VERSION;
     header.salt = random(disk.as_ref())?;
     header.file_bytes = bytes;
-    let mut segment = begin(spare, &header)?;
-    let at_start = Outcome { hard_state: header.hard_state, last: header.base.position };
+    let mut segment = init_segment(spare, &header)?;
+    let at_start = EndState { hard_state: header.hard_state, last: header.base.position };
     let end = batches.last().map_or(at_start, |batch| batch.outcome);
     let batches = batches.iter().map(|batch| (batch.outcome, batch.records.as_slice()));
     for (outcome, batch) in batches.chain([(end, [].as_slice())]) {
         // The file gets its name only when all of it is durable, so each batch may record the ones
         // before it as durable. The last, empty batch does so for all.
         segment.durable = segment.end;
-        let mut encoder = Encoder::new(buffer, segment.frame());
+        let mut encoder = Encoder::new(buffer, segment.next_frame());
         batch.iter().for_each(|(group, record)| encoder.record(*group, record));
         let chain = encoder.finish(outcome);
-        segment.put(buffer, chain)?;
+        segment.write_batch(buffer, chain)?;
     }
     segment.sync_file()?;
     segment.marked = true;
     segment.file.rename(disk.as_ref(), segment_name(header.base.position.index, header.id))?;
     // The name may be durable now, and then the next start takes this segment for the last one. So
     // the log cannot go on without it, not even if the disk was only full.
-    sync_directory(disk.as_ref()).map_err(DiskError::not_only_full)?;
+    sync_directory(disk.as_ref()).map_err(DiskError::into_fatal)?;
     Ok((segment, header))
 }
 
 /// Turns a preallocated file into the segment with this header, under its name. The content is
 /// durable, the name not yet. If the disk is full, this removes the file, and nothing has changed.
-pub(super) fn begin_named(
+pub(super) fn activate_segment(
     disk: &dyn Disk,
     spare: Spare,
     header: &SegmentHeader,
 ) -> Result<Segment, WalError> {
     let prepared = spare.file.name.clone();
-    let begun = begin(spare, header).and_then(|mut segment| {
+    let begun = init_segment(spare, header).and_then(|mut segment| {
         segment.sync_file()?;
         segment.file.rename(disk, segment_name(header.base.position.index, header.id))?;
         Ok(segment)
     });
     begun.map_err(|error| {
-        if error.is_full() {
-            discard(disk, &prepared);
+        if error.is_disk_full() {
+            remove_best_effort(disk, &prepared);
         }
-        WalError::of_new_file(error)
+        WalError::from_allocation(error)
     })
 }
 
 /// Writes the header into a preallocated segment, without a sync.
-fn begin(spare: Spare, header: &SegmentHeader) -> Result<Segment, DiskError> {
+fn init_segment(spare: Spare, header: &SegmentHeader) -> Result<Segment, DiskError> {
     let Spare { file, bytes } = spare;
     file.write(&header.encode(), 0)?;
-    let end = header.bytes();
+    let end = header.encoded_len();
     Ok(Segment {
         file,
         id: header.id,
@@ -171,7 +172,7 @@ fn begin(spare: Spare, header: &SegmentHeader) -> Result<Segment, DiskError> {
         end,
         durable: end,
         sequence: 0,
-        chain: header.chain(),
+        chain: header.initial_chain(),
         marked: false,
         kept: Vec::new(),
     })

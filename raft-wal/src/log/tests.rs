@@ -28,14 +28,14 @@ fn vote(term: u64) -> HardState {
 }
 
 #[test]
-fn a_batch_takes_as_many_bytes_as_it_is_said_to() {
+fn predicted_batch_size_matches_bytes_written() {
     let mut log = open(&SimDisk::new(1));
     log.append(&[Write::detached(Some(vote(1)), None, vec![entry(1, 1, 1)])]).unwrap();
     let mut rolls = 0;
     for (term, size) in (2..).zip((0..512).step_by(8)) {
         let (segment, begin) = (log.segment_id(), log.segment.end);
         let entries = vec![entry(1, term, size), entry(2, term, 33)];
-        let said = Log::bytes_of(&entries);
+        let said = Log::batch_bytes_of(&entries);
         log.append(&[Write::detached(Some(vote(term)), Some(LogIndex(1)), entries)]).unwrap();
         if log.segment_id() == segment {
             assert_eq!(log.segment.end - begin, said, "with {size} bytes");
@@ -49,7 +49,7 @@ fn a_batch_takes_as_many_bytes_as_it_is_said_to() {
 
 /// This holds whether or not the log first writes a mark, and even if the disk is full by then.
 #[test]
-fn what_there_is_room_for_is_taken_and_a_vote_behind_it() {
+fn reported_free_bytes_and_vote_fit_on_full_disk() {
     for marked in [true, false] {
         let disk = SimDisk::new(2);
         let mut log = open(&disk);
@@ -60,11 +60,11 @@ fn what_there_is_room_for_is_taken_and_a_vote_behind_it() {
         }
         assert_eq!(log.is_marked(), marked);
         disk.set_capacity(Some(disk.used_bytes()));
-        let mut left = log.room_bytes();
+        let mut left = log.free_bytes();
         assert!(left > 1000, "{left} bytes are left of {}", log.segment.bytes);
         for index in 2.. {
             let entries = vec![entry(index, 1, 200)];
-            let bytes = Log::bytes_of(&entries);
+            let bytes = Log::batch_bytes_of(&entries);
             if bytes > left {
                 break;
             }
@@ -84,14 +84,14 @@ fn open_with(disk: &SimDisk, change: impl FnOnce(&mut WalConfig)) -> Log {
     Log::open(Arc::new(disk.for_this_life()), &config).unwrap().log
 }
 
-fn write_of(index: u64, bytes: usize) -> Write {
+fn entry_write(index: u64, bytes: usize) -> Write {
     Write::detached(None, None, vec![entry(index, 1, bytes)])
 }
 
 #[test]
-fn a_marked_end_is_not_marked_again() {
+fn sync_marker_is_not_written_twice() {
     let mut log = open(&SimDisk::new(1));
-    log.append(&[write_of(1, 10)]).unwrap();
+    log.append(&[entry_write(1, 10)]).unwrap();
     log.mark().unwrap();
     let end = log.segment.end;
     log.mark().unwrap();
@@ -100,9 +100,9 @@ fn a_marked_end_is_not_marked_again() {
 }
 
 #[test]
-fn a_write_may_take_what_it_may_and_not_a_byte_more() {
-    let write = write_of(1, 3000);
-    let bytes = Log::write_bytes(&write);
+fn write_size_limit_is_exact() {
+    let write = entry_write(1, 3000);
+    let bytes = Log::record_bytes_of(&write);
     for (write_bytes_max, fits) in [(bytes, true), (bytes - 1, false)] {
         let disk = SimDisk::new(1);
         let mut log = open_with(&disk, |config| {
@@ -114,7 +114,7 @@ fn a_write_may_take_what_it_may_and_not_a_byte_more() {
 }
 
 #[test]
-fn the_room_for_votes_grows_with_the_segment() {
+fn vote_reserve_grows_with_segment_size() {
     let votes = |segment_bytes| segment::reserve_bytes(segment_bytes) / SMALL_BATCH_BYTES;
     let sizes = [crate::SEGMENT_BYTES_MIN, 256 << 10, 1 << 20, 2 << 20, 16 << 20];
     assert_eq!(sizes.map(votes), [4, 8, 32, 64, 64]);
@@ -123,20 +123,20 @@ fn the_room_for_votes_grows_with_the_segment() {
 /// The log requests the segment again although the current one is nearly empty, because a write is
 /// waiting.
 #[test]
-fn a_segment_that_there_was_no_room_for_is_asked_for_again() {
+fn preallocation_is_requested_after_failed_roll() {
     let disk = SimDisk::new(1);
     let mut log = open_with(&disk, |config| config.segment_bytes = 64 << 10);
-    log.append(&[write_of(1, 100)]).unwrap();
+    log.append(&[entry_write(1, 100)]).unwrap();
     assert!(log.spare_wanted().is_none(), "it is not half full");
     disk.set_capacity(Some(0));
-    let error = log.append(&[write_of(2, 55_000)]).unwrap_err();
+    let error = log.append(&[entry_write(2, 55_000)]).unwrap_err();
     assert!(error.is_no_space(), "{error}");
     assert!(log.spare_wanted().is_some());
 }
 
 /// One more byte takes one more block.
 #[test]
-fn a_segment_has_room_for_what_it_needs_and_its_seal() {
+fn segment_file_size_includes_seal() {
     const BLOCK: u64 = 4096;
     let bytes = |needed| segment_file_bytes(4 * BLOCK, needed);
     assert_eq!(bytes(0), 4 * BLOCK);
@@ -146,7 +146,7 @@ fn a_segment_has_room_for_what_it_needs_and_its_seal() {
 
 /// This holds for any length of the tail that every start writes again.
 #[test]
-fn a_segment_that_is_written_again_has_room_for_votes_and_its_seal() {
+fn rewritten_segment_has_space_for_votes_and_seal() {
     for size in (15_000..20_000).step_by(256) {
         let disk = SimDisk::new(1);
         let log = open(&disk);
@@ -167,7 +167,7 @@ fn a_segment_that_is_written_again_has_room_for_votes_and_its_seal() {
 
 /// Four such entries fill a segment exactly, and the batches around them need more.
 #[test]
-fn what_no_segment_can_hold_is_not_written_again() {
+fn rewrite_above_max_segment_size_is_rejected() {
     let mut log = open(&SimDisk::new(1));
     let payload = bytes::Bytes::from(vec![0; 256 << 20]);
     let entry = |index| Entry { payload: Payload::Command(payload.clone()), ..entry(index, 1, 0) };

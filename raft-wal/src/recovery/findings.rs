@@ -4,18 +4,18 @@ use std::ops::Range;
 
 use raft_core::Snapshot;
 
+use super::parallel_scan::scan_all;
 use crate::config::WalConfig;
 use crate::disk::Disk;
 use crate::error::OpenError;
-use crate::identity::Stored;
-use crate::recovery::replay::{Contradiction, Replay, Unsound};
-use crate::recovery::together::scan_all;
+use crate::identity::StoredIdentity;
+use crate::recovery::replay::{Contradiction, InvalidLog, Replay};
 use crate::report::{Damage, RecoveryReport};
-use crate::scan::{Scan, segment_files, take_replaced};
-use crate::snapshots::{JudgedSnapshot, SnapshotFiles};
+use crate::scan::{Scan, segment_files, take_superseded};
+use crate::snapshots::{CheckedSnapshot, SnapshotFiles};
 
 /// Everything that recovery read.
-pub(crate) struct Findings<'a> {
+pub(crate) struct DirectoryScan<'a> {
     pub(super) config: &'a WalConfig,
     pub(super) scans: Vec<Scan>,
     /// Runs of consecutive segments, in the order of the scans; the last one ends with the last
@@ -26,7 +26,7 @@ pub(crate) struct Findings<'a> {
     /// The replay of each run, if it has a header.
     pub(super) replays: Vec<Option<Replay>>,
     /// All snapshot files, the newest first.
-    pub(super) judged: Vec<JudgedSnapshot>,
+    pub(super) judged: Vec<CheckedSnapshot>,
     /// Intact snapshots, the newest first.
     pub(super) snapshots: Vec<Snapshot>,
     /// Whether the newest snapshot file is intact.
@@ -38,7 +38,7 @@ pub(crate) struct Findings<'a> {
     pub(super) report: RecoveryReport,
 }
 
-impl<'a> Findings<'a> {
+impl<'a> DirectoryScan<'a> {
     /// Reads everything; `None` if there is no segment.
     ///
     /// # Errors
@@ -46,7 +46,7 @@ impl<'a> Findings<'a> {
     pub(crate) fn read(
         disk: &dyn Disk,
         config: &'a WalConfig,
-        stored: &Stored,
+        stored: &StoredIdentity,
         names: &[String],
     ) -> Result<Option<Self>, OpenError> {
         let directory = stored.identity.incarnation;
@@ -54,7 +54,7 @@ impl<'a> Findings<'a> {
         if files.is_empty() {
             return Ok(None);
         }
-        let replaced = take_replaced(disk, directory, &mut files)?;
+        let replaced = take_superseded(disk, directory, &mut files)?;
         let mut report = RecoveryReport::default();
         let scans = scan_all(disk, files, directory)?;
         for scan in &scans {
@@ -62,7 +62,7 @@ impl<'a> Findings<'a> {
             report.bytes += scan.bytes;
             report.header_copies_damaged += u64::from(scan.copy_damaged);
         }
-        let mut findings = Findings {
+        let mut findings = DirectoryScan {
             config,
             scans,
             runs: Vec::new(),
@@ -76,7 +76,7 @@ impl<'a> Findings<'a> {
             broken: replaced.given_up,
             report,
         };
-        findings.judge_snapshots(disk, directory, names)?;
+        findings.check_snapshots(disk, directory, names)?;
         findings.find_runs();
         Ok(Some(findings))
     }
@@ -88,12 +88,12 @@ impl<'a> Findings<'a> {
     }
 
     /// The segments that a newer one replaces, and files that are not needed or damaged.
-    pub(crate) fn replaced(&self) -> impl Iterator<Item = &String> {
+    pub(crate) fn superseded_files(&self) -> impl Iterator<Item = &String> {
         self.obsolete.iter().chain(&self.broken)
     }
 
     /// The snapshot files, the newest first.
-    pub(crate) fn judged(&self) -> &[JudgedSnapshot] {
+    pub(crate) fn checked_snapshots(&self) -> &[CheckedSnapshot] {
         &self.judged
     }
 
@@ -110,16 +110,16 @@ impl<'a> Findings<'a> {
     }
 
     /// Checks all snapshots, from the newest on. Keeps two; the older ones are obsolete.
-    fn judge_snapshots(
+    fn check_snapshots(
         &mut self,
         disk: &dyn Disk,
         directory: u128,
         names: &[String],
     ) -> Result<(), OpenError> {
-        let mut files = SnapshotFiles::among(names);
+        let mut files = SnapshotFiles::from_names(names);
         let mut first = true;
         while let Some(judged) = files.next(disk, directory)? {
-            let JudgedSnapshot { name, content } = judged.clone();
+            let CheckedSnapshot { name, content } = judged.clone();
             match content {
                 Ok(_) if self.snapshots.len() == 2 => self.obsolete.push(name),
                 Ok(snapshot) => self.snapshots.push(snapshot),
@@ -140,21 +140,21 @@ impl<'a> Findings<'a> {
     /// and starts again.
     fn find_runs(&mut self) {
         loop {
-            self.split();
-            let Err((start, Contradiction { segment, batch, what })) = self.replay() else {
+            self.split_into_runs();
+            let Err((start, Contradiction { segment, batch, what })) = self.replay_runs() else {
                 return;
             };
             let scan = &mut self.scans[start + segment];
             match batch {
                 None => {
-                    scan.set_fault(0, what);
+                    scan.set_damage(0, what);
                     scan.header = None;
                     scan.batches.clear();
                 }
                 Some(batch) => {
                     let offset = scan.batches[batch].offset;
                     scan.batches.truncate(batch);
-                    scan.set_fault(offset, what);
+                    scan.set_damage(offset, what);
                 }
             }
             scan.surviving = None;
@@ -163,14 +163,14 @@ impl<'a> Findings<'a> {
 
     /// Replays all runs, until a batch contradicts the log before it. Removes from each run the
     /// segments that it cannot begin with.
-    fn replay(&mut self) -> Result<(), (usize, Contradiction)> {
+    fn replay_runs(&mut self) -> Result<(), (usize, Contradiction)> {
         self.replays.clear();
         for run in &mut self.runs {
             let replay = loop {
-                match Replay::of(&self.scans[run.clone()]) {
+                match Replay::from_run(&self.scans[run.clone()]) {
                     Ok(replay) => break replay,
-                    Err(Unsound::NoBeginning) => run.start += 1,
-                    Err(Unsound::Contradiction(found)) => return Err((run.start, found)),
+                    Err(InvalidLog::NoBeginning) => run.start += 1,
+                    Err(InvalidLog::Contradiction(found)) => return Err((run.start, found)),
                 }
             };
             self.replays.push(replay);
@@ -178,14 +178,14 @@ impl<'a> Findings<'a> {
         Ok(())
     }
 
-    fn split(&mut self) {
+    fn split_into_runs(&mut self) {
         self.runs.clear();
         self.breaks.clear();
         let mut start = 0;
         let last = self.scans.len() - 1;
         for here in 1..=last {
             let [previous, scan] = [&self.scans[here - 1], &self.scans[here]];
-            if let Some(damage) = scan.break_behind(previous, here == last) {
+            if let Some(damage) = scan.discontinuity_after(previous, here == last) {
                 self.runs.push(start..here);
                 self.breaks.push(damage);
                 start = here;

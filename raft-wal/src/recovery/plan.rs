@@ -16,12 +16,12 @@ use crate::config::WalConfig;
 use crate::disk::Disk;
 use crate::error::OpenError;
 use crate::format::FORMAT_VERSION;
-use crate::format::batch::Outcome;
-use crate::format::header::{Repairs, SegmentHeader};
+use crate::format::batch::EndState;
+use crate::format::header::{LossRecord, SegmentHeader};
 use crate::format::record::Record;
-use crate::identity::Stored;
-use crate::log::continued::{Continued, Sealed, Tail, TailBatch};
-use crate::recovery::findings::Findings;
+use crate::identity::StoredIdentity;
+use crate::log::recovered::{RecoveredLog, SealedSegment, Tail, TailBatch};
+use crate::recovery::findings::DirectoryScan;
 use crate::recovery::replay::Replay;
 use crate::report::{Damage, RecoveryReport};
 use crate::scan::{Scan, ScannedBatch};
@@ -30,7 +30,7 @@ use crate::snapshots::{SnapshotFiles, is_snapshot, snapshot_name};
 /// The plan for opening a directory.
 pub(crate) struct Plan {
     pub(crate) restored: Restored,
-    pub(crate) log: Continued,
+    pub(crate) log: RecoveredLog,
     /// Intact snapshots, the newest last.
     pub(crate) held: Vec<Snapshot>,
     /// A snapshot that replaces files that are about to be renamed or removed. Its name may not be
@@ -57,23 +57,23 @@ pub(crate) struct Plan {
 pub(crate) fn plan(
     disk: &dyn Disk,
     config: &WalConfig,
-    stored: &Stored,
+    stored: &StoredIdentity,
     names: &[String],
 ) -> Result<Plan, OpenError> {
-    match Findings::read(disk, config, stored, names)? {
-        Some(findings) => findings.decide(),
-        None => create(config, stored, names),
+    match DirectoryScan::read(disk, config, stored, names)? {
+        Some(findings) => findings.into_plan(),
+        None => plan_new_log(config, stored, names),
     }
 }
 
 /// Plans a new, empty log.
-pub(crate) fn create(
+pub(crate) fn plan_new_log(
     config: &WalConfig,
-    stored: &Stored,
+    stored: &StoredIdentity,
     names: &[String],
 ) -> Result<Plan, OpenError> {
     // Snapshots exist only after the first segment.
-    if stored.established || !SnapshotFiles::among(names).is_empty() {
+    if stored.established || !SnapshotFiles::from_names(names).is_empty() {
         let what = "all segments are missing";
         return Err(OpenError::corrupt("the directory", 0, what));
     }
@@ -88,14 +88,14 @@ pub(crate) fn create(
         previous: None,
         hard_state: HardState::default(),
         base,
-        repairs: Repairs { incarnation: config.first_incarnation, ..Repairs::default() },
+        repairs: LossRecord { incarnation: config.first_incarnation, ..LossRecord::default() },
     };
     Ok(Plan {
         restored: Restored {
             incarnation: config.first_incarnation,
             ..Restored::empty(config.membership.clone())
         },
-        log: Continued::behind(header),
+        log: RecoveredLog::from_header(header),
         held: Vec::new(),
         unsure: None,
         may_stay: None,
@@ -107,42 +107,42 @@ pub(crate) fn create(
     })
 }
 
-impl Findings<'_> {
+impl DirectoryScan<'_> {
     /// Decides how to open the log.
     ///
     /// # Errors
     /// The reason why the directory must not be opened.
-    pub(crate) fn decide(mut self) -> Result<Plan, OpenError> {
+    pub(crate) fn into_plan(mut self) -> Result<Plan, OpenError> {
         self.report.torn_bytes = self.scans.iter().map(|scan| scan.torn_bytes).sum();
         let run = self.runs.last().cloned().unwrap_or_default();
         let end = self.end_of_log()?;
-        self.compare_terms(end.hard_state)?;
+        self.check_snapshot_terms(end.hard_state)?;
         let whole = self.scans.last().is_some_and(|scan| scan.fault.is_none());
         if let Some(Some(replay)) = self.replays.last().filter(|_| whole) {
-            match self.covering(replay) {
-                Covering::Whole => {
-                    self.pass_over(self.snapshots.len());
-                    return self.go_on(run, None);
+            match self.coverage(replay) {
+                Coverage::Complete => {
+                    self.quarantine_snapshots(self.snapshots.len());
+                    return self.plan_resume(run, None);
                 }
-                Covering::By(n) => {
+                Coverage::AfterSnapshot(n) => {
                     let snapshot = self.snapshots[n].clone();
-                    self.pass_over(n);
-                    return self.go_on(run, Some(snapshot));
+                    self.quarantine_snapshots(n);
+                    return self.plan_resume(run, Some(snapshot));
                 }
-                Covering::Instead => {
+                Coverage::SnapshotOnly => {
                     let snapshot = self.snapshots[0].clone();
-                    let repairs = replay.state.repairs();
+                    let repairs = replay.state.loss_record();
                     let group = replay.state.group_or(self.config.group);
-                    return Ok(self.begin_behind(snapshot, end.hard_state, repairs, group));
+                    return Ok(self.plan_from_snapshot(snapshot, end.hard_state, repairs, group));
                 }
-                Covering::Nothing => {}
+                Coverage::Gap => {}
             }
         }
-        self.repair(end)
+        self.plan_repair(end)
     }
 
     /// The vote and the last entry of the log: the least that a node must know to start again.
-    fn end_of_log(&self) -> Result<Outcome, OpenError> {
+    fn end_of_log(&self) -> Result<EndState, OpenError> {
         let last = self.scans.last().unwrap_or_else(|| unreachable!("there are segments"));
         let lost = |damage: &Damage| {
             let Damage { file, offset, what } = damage;
@@ -156,13 +156,13 @@ impl Findings<'_> {
         }
         match &last.fault {
             Some(damage) => last.surviving.ok_or_else(|| lost(damage)),
-            None => Ok(last.outcome()),
+            None => Ok(last.end_state()),
         }
     }
 
     /// Refuses a snapshot with a later term than the vote. A snapshot has only durable entries, so
     /// this means that an older log replaced the right one.
-    fn compare_terms(&self, vote: HardState) -> Result<(), OpenError> {
+    fn check_snapshot_terms(&self, vote: HardState) -> Result<(), OpenError> {
         let later = |snapshot: &&Snapshot| snapshot.base.position.term > vote.term;
         let (Some(scan), Some(snapshot)) = (self.scans.last(), self.snapshots.iter().find(later))
         else {
@@ -177,24 +177,24 @@ impl Findings<'_> {
     }
 
     /// Finds what makes a log with an intact end complete.
-    fn covering(&self, replay: &Replay) -> Covering {
+    fn coverage(&self, replay: &Replay) -> Coverage {
         let base = replay.base.position.index;
         for (n, snapshot) in self.snapshots.iter().enumerate() {
             if replay.contains(snapshot.base.position) {
-                return Covering::By(n);
+                return Coverage::AfterSnapshot(n);
             }
             // The snapshot was installed to replace the log, or taken before the log was durable.
             // The other entries of the log were never committed.
             if n == 0 && self.newest_whole && snapshot.index() > base {
-                return Covering::Instead;
+                return Coverage::SnapshotOnly;
             }
         }
-        if base == LogIndex(0) { Covering::Whole } else { Covering::Nothing }
+        if base == LogIndex(0) { Coverage::Complete } else { Coverage::Gap }
     }
 
     /// Plans to quarantine the newest snapshots, which are intact but do not belong to this log.
     /// Otherwise the next start might use them, because the evidence against them is gone by then.
-    fn pass_over(&mut self, count: usize) {
+    fn quarantine_snapshots(&mut self, count: usize) {
         for snapshot in self.snapshots.drain(..count) {
             self.report.snapshots_damaged += 1;
             self.broken.push(snapshot_name(snapshot.base.position));
@@ -202,23 +202,27 @@ impl Findings<'_> {
     }
 
     /// Plans to continue after the last run, because the log is complete.
-    fn go_on(mut self, run: Range<usize>, snapshot: Option<Snapshot>) -> Result<Plan, OpenError> {
+    fn plan_resume(
+        mut self,
+        run: Range<usize>,
+        snapshot: Option<Snapshot>,
+    ) -> Result<Plan, OpenError> {
         let replay = self.replays.pop().flatten();
         let replay = replay.unwrap_or_else(|| unreachable!("the last run was judged by it"));
-        self.finish(run, replay, snapshot, None)
+        self.plan_from_run(run, replay, snapshot, None)
     }
 
     /// Plans a log that begins again after a snapshot, without any of the segments.
-    fn begin_behind(
+    fn plan_from_snapshot(
         mut self,
         snapshot: Snapshot,
         hard_state: HardState,
-        repairs: Repairs,
+        repairs: LossRecord,
         group: GroupId,
     ) -> Plan {
         let header = self.new_header(snapshot.base.clone(), hard_state, repairs);
-        let mut log = Continued::behind(header);
-        log.state.join(group);
+        let mut log = RecoveredLog::from_header(header);
+        log.state.set_group(group);
         let restored = Restored {
             hard_state,
             incarnation: repairs.incarnation,
@@ -227,7 +231,7 @@ impl Findings<'_> {
             entries: Vec::new(),
             snapshot: Some(snapshot),
         };
-        self.mark_dropped(&(0..0), None);
+        self.mark_for_removal(&(0..0), None);
         Plan {
             restored,
             log,
@@ -243,7 +247,12 @@ impl Findings<'_> {
     }
 
     /// The header of a segment that replaces all existing ones.
-    fn new_header(&self, base: LogBase, hard_state: HardState, repairs: Repairs) -> SegmentHeader {
+    fn new_header(
+        &self,
+        base: LogBase,
+        hard_state: HardState,
+        repairs: LossRecord,
+    ) -> SegmentHeader {
         let directory = self.scans.iter().find_map(|scan| scan.header.as_ref());
         SegmentHeader {
             version: FORMAT_VERSION,
@@ -267,7 +276,7 @@ impl Findings<'_> {
     /// Marks segments outside of `kept` for removal. Damaged ones are quarantined instead, and so
     /// are intact ones with lost entries that no other node has. The `rewritten` segment loses
     /// nothing.
-    fn mark_dropped(&mut self, kept: &Range<usize>, rewritten: Option<usize>) {
+    fn mark_for_removal(&mut self, kept: &Range<usize>, rewritten: Option<usize>) {
         let nobody_has_it = self.report.limping && self.is_sole_voter();
         for (n, scan) in self.scans.iter().enumerate() {
             if kept.contains(&n) {
@@ -282,7 +291,7 @@ impl Findings<'_> {
 
     /// Plans a repair, because durable data is lost. If other nodes have it, this one starts
     /// degraded, with the undamaged entries.
-    fn repair(mut self, end: Outcome) -> Result<Plan, OpenError> {
+    fn plan_repair(mut self, end: EndState) -> Result<Plan, OpenError> {
         let snapshot = self.snapshots.first().cloned();
         let usable = |replay: &Replay| match &snapshot {
             Some(snapshot) => replay.contains(snapshot.base.position),
@@ -292,7 +301,7 @@ impl Findings<'_> {
         let mut runs = self.runs.iter().cloned().zip(replays).rev();
         let prefix = runs.find_map(|(run, replay)| Some((run, replay.filter(usable)?)));
         drop(runs);
-        let damage = self.damage(prefix.as_ref().map(|(run, _)| run));
+        let damage = self.damage_after(prefix.as_ref().map(|(run, _)| run));
         let before = self.last_header().map(|header| header.repairs).unwrap_or_default();
         let kept = match (&prefix, &snapshot) {
             (Some((_, replay)), _) => Some(replay.state.last()),
@@ -303,7 +312,11 @@ impl Findings<'_> {
         if !nothing_lost {
             let sole = self.is_sole_voter();
             if sole && !self.config.accept_data_loss {
-                return Err(OpenError::nobody_to_ask(&damage.file, damage.offset, damage.what));
+                return Err(OpenError::sole_voter_data_loss(
+                    &damage.file,
+                    damage.offset,
+                    damage.what,
+                ));
             }
             repairs.incarnation = Incarnation(before.incarnation.0.saturating_add(1));
             // An only voter has no promises to other nodes, not even of earlier losses.
@@ -314,13 +327,15 @@ impl Findings<'_> {
         let group = self.config.group;
         Ok(match (prefix, snapshot) {
             (Some((run, replay)), snapshot) => {
-                self.finish(run, replay, snapshot, Some((end, repairs)))?
+                self.plan_from_run(run, replay, snapshot, Some((end, repairs)))?
             }
-            (None, Some(snapshot)) => self.begin_behind(snapshot, end.hard_state, repairs, group),
+            (None, Some(snapshot)) => {
+                self.plan_from_snapshot(snapshot, end.hard_state, repairs, group)
+            }
             (None, None) => {
                 let base = LogBase::initial(self.config.membership.clone());
                 let nothing = Snapshot { base, length: 0, digest: 0 };
-                let mut plan = self.begin_behind(nothing, end.hard_state, repairs, group);
+                let mut plan = self.plan_from_snapshot(nothing, end.hard_state, repairs, group);
                 plan.restored.snapshot = None;
                 plan
             }
@@ -328,7 +343,7 @@ impl Findings<'_> {
     }
 
     /// The damage at the end of the kept entries, for the error message.
-    fn damage(&self, prefix: Option<&Range<usize>>) -> Damage {
+    fn damage_after(&self, prefix: Option<&Range<usize>>) -> Damage {
         let last = self.scans.last();
         let run = prefix.and_then(|prefix| self.runs.iter().position(|run| run == prefix));
         let at_end = || last.and_then(|scan| scan.fault.clone());
@@ -373,24 +388,24 @@ impl Findings<'_> {
 
     /// Plans to keep a run, and to write its last segment again. After damage, this also records
     /// the vote at the end of the log.
-    fn finish(
+    fn plan_from_run(
         mut self,
         run: Range<usize>,
         mut replay: Replay,
         snapshot: Option<Snapshot>,
-        repaired: Option<(Outcome, Repairs)>,
+        repaired: Option<(EndState, LossRecord)>,
     ) -> Result<Plan, OpenError> {
         let id = self.next_id();
         let unsure = snapshot.clone().filter(|_| self.relies_on_snapshot(&run, &replay));
         let goes_up_to = snapshot.as_ref().map_or(LogIndex(0), Snapshot::index);
-        let forgotten = replay.forget_compacted(goes_up_to);
+        let forgotten = replay.drop_compacted(goes_up_to);
         forgotten.map_err(|what| OpenError::corrupt("the log", 0, what))?;
         // The last segment is empty if the process ended during a roll. The seal before it may not
         // be durable, so the tail is the segment before.
         let untouched = self.scans[run.end - 1].untouched;
         let tail = if untouched && run.len() > 1 { run.end - 2 } else { run.end - 1 };
         let first = tail.min(run.start + replay.reset_in.unwrap_or_default());
-        self.mark_dropped(&(first..tail), Some(tail));
+        self.mark_for_removal(&(first..tail), Some(tail));
         let segments = self.scans[..run.start].iter().map(|scan| scan.file.name.clone());
         let files = self.obsolete.iter().chain(&self.broken);
         let snapshots = files.filter(|name| is_snapshot(name)).cloned();
@@ -408,9 +423,9 @@ impl Findings<'_> {
         let mut header = header.unwrap_or_else(|| unreachable!("a run has headers"));
         header.id = id;
         // Not the repairs in the tail's own header: there may be later ones.
-        let repairs = repaired.map_or(state.repairs(), |(_, repairs)| repairs);
+        let repairs = repaired.map_or(state.loss_record(), |(_, repairs)| repairs);
         header.repairs = repairs;
-        state.set_repairs(repairs);
+        state.set_loss_record(repairs);
         if let Some((end, _)) = repaired
             && state.hard_state() != end.hard_state
         {
@@ -420,7 +435,7 @@ impl Findings<'_> {
                 OpenError::corrupt(&scan.file.name, 0, format!("behind the damage {what}"))
             })?;
             let records = vec![(group, record)];
-            batches.push(TailBatch { outcome: state.outcome(), records });
+            batches.push(TailBatch { outcome: state.end_state(), records });
         }
         let hard_state = state.hard_state();
         let beginnings = &replay.beginnings;
@@ -428,7 +443,7 @@ impl Findings<'_> {
         let tail_is_beginning = is_beginning(tail);
         let sealed = (first..tail).filter_map(|n| {
             let (name, header) = (self.scans[n].file.name.clone(), self.scans[n].header.clone()?);
-            Some(Sealed { name, header, is_beginning: is_beginning(n) })
+            Some(SealedSegment { name, header, is_beginning: is_beginning(n) })
         });
         let sealed: Vec<_> = sealed.collect();
         let Replay { base, entries, .. } = replay;
@@ -441,7 +456,7 @@ impl Findings<'_> {
                 entries,
                 snapshot,
             },
-            log: Continued { state, tail: Tail { header, batches }, tail_is_beginning, sealed },
+            log: RecoveredLog { state, tail: Tail { header, batches }, tail_is_beginning, sealed },
             held: self.snapshots.into_iter().rev().collect(),
             unsure,
             may_stay: repaired.is_none().then_some(stand_behind),
@@ -455,15 +470,15 @@ impl Findings<'_> {
 }
 
 /// The proof that a log with an intact end is complete.
-enum Covering {
+enum Coverage {
     /// The log itself, which has its beginning.
-    Whole,
+    Complete,
     /// The snapshot with this number, which is of an entry in the log.
-    By(usize),
+    AfterSnapshot(usize),
     /// The newest snapshot, which replaces the log.
-    Instead,
+    SnapshotOnly,
     /// Nothing: entries before the log are missing.
-    Nothing,
+    Gap,
 }
 
 fn is_sole_voter(membership: &Membership, config: &WalConfig) -> bool {

@@ -23,7 +23,7 @@ pub(crate) struct Replay {
 }
 
 /// Why consecutive segments do not form a log.
-pub(crate) enum Unsound {
+pub(crate) enum InvalidLog {
     /// The log cannot begin with the first segment, because a later record truncates entries before
     /// it.
     NoBeginning,
@@ -42,7 +42,7 @@ pub(crate) struct Contradiction {
 
 impl Replay {
     /// Replays consecutive segments; `None` if none has a header.
-    pub(crate) fn of(run: &[Scan]) -> Result<Option<Self>, Unsound> {
+    pub(crate) fn from_run(run: &[Scan]) -> Result<Option<Self>, InvalidLog> {
         let Some(first) = run.first().and_then(|scan| scan.header.as_ref()) else {
             return Ok(None);
         };
@@ -58,10 +58,10 @@ impl Replay {
         for (segment, scan) in run.iter().enumerate() {
             let Some(header) = &scan.header else { break };
             // The first header always continues its own state.
-            if !replay.state.enter(header) {
+            if !replay.state.enter_segment(header) {
                 let what = "its header contradicts the segments before it".to_owned();
                 let found = Contradiction { segment, batch: None, what };
-                return Err(Unsound::Contradiction(found));
+                return Err(InvalidLog::Contradiction(found));
             }
             replay.beginnings.push(true);
             for (batch, scanned) in scan.batches.iter().enumerate() {
@@ -73,7 +73,7 @@ impl Replay {
                         }
                         Record::Truncate(from) => {
                             if !is_first && replay.reset_in.is_none() && *from <= first_index {
-                                return Err(Unsound::NoBeginning);
+                                return Err(InvalidLog::NoBeginning);
                             }
                             for (beginning, scan) in replay.beginnings.iter_mut().zip(run) {
                                 let base = scan.header.as_ref().map(|it| it.base.position.index);
@@ -82,24 +82,28 @@ impl Replay {
                         }
                         _ => {}
                     }
-                    replay.take(*group, record).map_err(|what| {
+                    replay.apply_record(*group, record).map_err(|what| {
                         let what = format!("a batch contradicts the log before it: {what}");
-                        Unsound::Contradiction(Contradiction { segment, batch: Some(batch), what })
+                        InvalidLog::Contradiction(Contradiction {
+                            segment,
+                            batch: Some(batch),
+                            what,
+                        })
                     })?;
                 }
-                if replay.state.outcome() != scanned.outcome {
+                if replay.state.end_state() != scanned.outcome {
                     let what = "a batch leaves something else behind than it says".to_owned();
                     let found = Contradiction { segment, batch: Some(batch), what };
-                    return Err(Unsound::Contradiction(found));
+                    return Err(InvalidLog::Contradiction(found));
                 }
             }
         }
         Ok(Some(replay))
     }
 
-    fn take(&mut self, group: GroupId, record: &Record) -> Result<(), String> {
+    fn apply_record(&mut self, group: GroupId, record: &Record) -> Result<(), String> {
         if let Record::Compacted(base) = record {
-            return self.compact(group, base);
+            return self.record_compaction(group, base);
         }
         self.state.apply_record(group, record)?;
         match record {
@@ -123,8 +127,8 @@ impl Replay {
 
     /// Notes a compaction, but keeps the entries for now: it is not known here whether the snapshot
     /// that replaced them is still intact.
-    fn compact(&mut self, group: GroupId, base: &LogBase) -> Result<(), String> {
-        self.state.join_group(group)?;
+    fn record_compaction(&mut self, group: GroupId, base: &LogBase) -> Result<(), String> {
+        self.state.check_or_set_group(group)?;
         let index = base.position.index;
         let is_more = self.compacted.as_ref().is_none_or(|it| it.position.index < index);
         if is_more && self.state.can_compact(base)? {
@@ -146,7 +150,7 @@ impl Replay {
     }
 
     /// Drops the compacted entries, if the snapshot up to this index replaces them.
-    pub(crate) fn forget_compacted(&mut self, snapshot: LogIndex) -> Result<(), String> {
+    pub(crate) fn drop_compacted(&mut self, snapshot: LogIndex) -> Result<(), String> {
         let Some(compacted) = self.compacted.take_if(|it| it.position.index <= snapshot) else {
             return Ok(());
         };

@@ -4,7 +4,7 @@ use raft_core::{HardState, LogBase, Membership, NodeId, Term};
 
 use super::*;
 use crate::format::batch::{Encoder, Frame};
-use crate::format::header::Repairs;
+use crate::format::header::LossRecord;
 use crate::sim::SimDisk;
 
 const DIRECTORY: u128 = 9;
@@ -21,7 +21,7 @@ fn header(id: u64) -> SegmentHeader {
         previous: None,
         hard_state: HardState::default(),
         base: LogBase::initial(Membership::new(NodeId::new(1)).unwrap()),
-        repairs: Repairs::default(),
+        repairs: LossRecord::default(),
     }
 }
 
@@ -34,10 +34,10 @@ fn vote(term: u64) -> Record {
 }
 
 /// A segment with these batches, as if each had been synced.
-fn segment(header: &SegmentHeader, batches: &[&[Record]]) -> Vec<u8> {
+fn build_segment(header: &SegmentHeader, batches: &[&[Record]]) -> Vec<u8> {
     let mut content = header.encode();
-    let (mut chain, mut buffer) = (header.chain(), Vec::new());
-    let mut outcome = Outcome { hard_state: header.hard_state, last: header.base.position };
+    let (mut chain, mut buffer) = (header.initial_chain(), Vec::new());
+    let mut outcome = EndState { hard_state: header.hard_state, last: header.base.position };
     for (sequence, records) in batches.iter().enumerate() {
         let offset = content.len() as u64;
         let frame = Frame {
@@ -70,10 +70,10 @@ fn scan(header: &SegmentHeader, content: Vec<u8>) -> Scan {
 }
 
 #[test]
-fn a_segment_ends_with_its_seal() {
+fn data_after_or_beside_seal_is_corruption() {
     let header = header(1);
-    let (data, seal) = (header.bytes(), header.bytes() + 512);
-    let whole = segment(&header, &[&[vote(1)], &[Record::Seal(2)]]);
+    let (data, seal) = (header.encoded_len(), header.encoded_len() + 512);
+    let whole = build_segment(&header, &[&[vote(1)], &[Record::Seal(2)]]);
     let sealed = scan(&header, whole.clone());
     assert_eq!((sealed.bytes, sealed.fault.as_ref()), (FILE_BYTES, None));
     assert_eq!((sealed.link.end, sealed.sealed_for, sealed.batches.len()), (seal, Some(2), 1));
@@ -89,19 +89,19 @@ fn a_segment_ends_with_its_seal() {
     garbage[seal as usize + 1024..][..512].fill(0x5A);
     let torn = fault(&scan(&header, garbage));
     assert_eq!(torn, (seal + 512, "something stands behind the seal".to_owned()));
-    let behind = scan(&header, segment(&header, &[&[Record::Seal(2)], &[vote(1)]]));
+    let behind = scan(&header, build_segment(&header, &[&[Record::Seal(2)], &[vote(1)]]));
     assert_eq!(fault(&behind), (data + 512, "a batch stands behind the seal".to_owned()));
     for records in [[vote(1), Record::Seal(2)], [Record::Seal(2), vote(1)]] {
-        let among = scan(&header, segment(&header, &[&records]));
+        let among = scan(&header, build_segment(&header, &[&records]));
         assert_eq!(fault(&among), (data, "a seal stands among other records".to_owned()));
         assert_eq!((among.sealed_for, among.batches.len()), (None, 0));
     }
 }
 
 #[test]
-fn a_segment_has_the_length_and_the_name_that_it_says() {
+fn wrong_segment_length_name_or_directory_is_corruption() {
     let header = header(3);
-    let content = segment(&header, &[&[vote(1)]]);
+    let content = build_segment(&header, &[&[vote(1)]]);
     let what = |header: &SegmentHeader, content| {
         let scan = scan(header, content);
         assert_eq!(scan.batches.len(), 0);
@@ -115,26 +115,26 @@ fn a_segment_has_the_length_and_the_name_that_it_says() {
     let other = SegmentHeader { id: 4, ..header.clone() };
     assert_eq!(what(&other, content.clone()), "it is not the segment that its name says");
     let other = SegmentHeader { directory: 8, ..header.clone() };
-    let elsewhere = segment(&other, &[&[vote(1)]]);
+    let elsewhere = build_segment(&other, &[&[vote(1)]]);
     assert_eq!(what(&other, elsewhere), "it belongs to another directory");
 }
 
 /// The header of a segment must match the end of the previous one, and the seal of that must name
 /// it.
 #[test]
-fn segments_continue_each_other_or_not() {
+fn segment_link_and_seal_must_match_neighbor() {
     let first = header(1);
-    let sealed = |next| scan(&first, segment(&first, &[&[vote(1)], &[Record::Seal(next)]]));
+    let sealed = |next| scan(&first, build_segment(&first, &[&[vote(1)], &[Record::Seal(next)]]));
     let end = sealed(2).link;
     let successor = |id, first_id, previous, batches: &[&[Record]]| {
         let vote = HardState { term: Term(1), voted_for: NodeId::new(1) };
         let header = SegmentHeader { first_id, previous, hard_state: vote, ..header(id) };
-        scan(&header, segment(&header, batches))
+        scan(&header, build_segment(&header, batches))
     };
     let data: &[&[Record]] = &[&[vote(2)]];
     let next = |id, first_id| successor(id, first_id, Some(end), data);
     let verdict = |scan: &Scan, previous: &Scan, is_last| {
-        scan.break_behind(previous, is_last).map(|it| (it.file, it.offset, it.what))
+        scan.discontinuity_after(previous, is_last).map(|it| (it.file, it.offset, it.what))
     };
     let (here, before) = (|id| file(id).name, file(1).name);
 
@@ -147,7 +147,7 @@ fn segments_continue_each_other_or_not() {
     assert_eq!(verdict(&next(2, 2), &sealed(3), true), Some(missing(2, 3)));
 
     // After a segment without a seal, only the very last one may follow, and only without data.
-    let unsealed = scan(&first, segment(&first, &[&[vote(1)]]));
+    let unsealed = scan(&first, build_segment(&first, &[&[vote(1)]]));
     let prepared = successor(2, 2, Some(end), &[]);
     let gone = Some((
         before.clone(),
@@ -158,14 +158,14 @@ fn segments_continue_each_other_or_not() {
     assert_eq!(verdict(&prepared, &unsealed, false), gone);
     assert_eq!(verdict(&next(2, 2), &unsealed, true), gone);
 
-    let longer = Link { end: end.end + 512, ..end };
+    let longer = SegmentLink { end: end.end + 512, ..end };
     let what = format!(
         "its data do not end as the next segment, number 2, says: at offset {}",
         longer.end
     );
     let shorter = verdict(&successor(2, 2, Some(longer), data), &sealed(2), true);
     assert_eq!(shorter, Some((before, end.end, what)));
-    for previous in [None, Some(Link { id: 7, ..end })] {
+    for previous in [None, Some(SegmentLink { id: 7, ..end })] {
         let other = verdict(&successor(9, 9, previous, data), &sealed(2), true);
         assert_eq!(other, Some((here(9), 0, "the segment before it is missing".to_owned())));
     }

@@ -8,23 +8,23 @@ use std::time::{Duration, Instant};
 
 use raft_env::sync::wait_while;
 
-use super::{SecondHandle, SharedDiskStats, lock};
+use super::{SharedDiskStats, SyncHandle, lock};
 use crate::format::journal::JournalRecord;
 
 /// A request to make something durable in the journal.
-pub(super) enum Queued {
+pub(super) enum SyncRequest {
     /// Bytes written to a file, in pieces with their offsets.
     Written {
         file: String,
         pieces: Vec<(u64, Vec<u8>)>,
         /// A second handle, to sync the file itself later.
-        handle: Arc<SecondHandle>,
+        handle: Arc<SyncHandle>,
     },
     /// Checkpoint: the file itself was synced, so all earlier records about it are obsolete.
     Settled { file: String },
 }
 
-impl Queued {
+impl SyncRequest {
     pub(super) fn records<'a>(&'a self) -> impl Iterator<Item = JournalRecord<'a>> {
         let (file, pieces, settled) = match self {
             Self::Written { file, pieces, .. } => (file, pieces.as_slice(), None),
@@ -38,13 +38,13 @@ impl Queued {
         pieces.iter().map(written).chain(settled)
     }
 
-    pub(super) fn bytes(&self) -> u64 {
-        self.records().map(|record| record.bytes()).sum()
+    pub(super) fn encoded_len(&self) -> u64 {
+        self.records().map(|record| record.encoded_len()).sum()
     }
 }
 
 /// The group commit queue of the journal.
-pub(super) struct Commit {
+pub(super) struct GroupCommit {
     state: Mutex<State>,
     changed: Condvar,
     batch_bytes_max: u64,
@@ -53,7 +53,7 @@ pub(super) struct Commit {
 struct State {
     /// Why nothing is written any more, after a failure.
     failed: Option<String>,
-    queue: VecDeque<Queued>,
+    queue: VecDeque<SyncRequest>,
     /// The number of requests so far, and how many of them are durable.
     queued: u64,
     durable: u64,
@@ -66,7 +66,7 @@ struct State {
     stats: SharedDiskStats,
 }
 
-impl Commit {
+impl GroupCommit {
     /// Creates a queue. At most this many bytes of records share a sync, except for a single longer
     /// one.
     pub(super) fn new(batch_bytes_max: u64) -> Self {
@@ -90,8 +90,8 @@ impl Commit {
     }
 
     /// Fails if any operation failed before.
-    pub(super) fn check(&self) -> io::Result<()> {
-        lock(&self.state).check()
+    pub(super) fn check_not_failed(&self) -> io::Result<()> {
+        lock(&self.state).check_not_failed()
     }
 
     /// Ends all writing, with the reason.
@@ -112,11 +112,11 @@ impl Commit {
     /// waiting threads calls it for all.
     pub(super) fn commit(
         &self,
-        record: Queued,
-        sync: impl Fn(&[Queued]) -> io::Result<()>,
+        record: SyncRequest,
+        sync: impl Fn(&[SyncRequest]) -> io::Result<()>,
     ) -> io::Result<()> {
         let mut state = lock(&self.state);
-        state.check()?;
+        state.check_not_failed()?;
         state.queue.push_back(record);
         state.queued += 1;
         state.stats.requests += 1;
@@ -126,7 +126,7 @@ impl Commit {
             self.changed.notify_all();
         }
         while state.durable < ticket {
-            state.check()?;
+            state.check_not_failed()?;
             if state.syncing {
                 drop(state);
                 let waits = |state: &mut State| {
@@ -136,7 +136,7 @@ impl Commit {
                 continue;
             }
             state.syncing = true;
-            state = self.wait_for_the_others(state);
+            state = self.wait_for_stragglers(state);
             let batch = state.take_batch(self.batch_bytes_max);
             drop(state);
             let begin = raft_env::now();
@@ -154,7 +154,7 @@ impl Commit {
     /// next batch just after a sync has ended, and would find that the next one has just begun
     /// without it. Waiting at most half the time of a sync saves a whole one. Logs that were not in
     /// the last sync are not waited for.
-    fn wait_for_the_others<'a>(&'a self, state: MutexGuard<'a, State>) -> MutexGuard<'a, State> {
+    fn wait_for_stragglers<'a>(&'a self, state: MutexGuard<'a, State>) -> MutexGuard<'a, State> {
         let until = state.last_end + state.last_took / 2;
         let left = until.saturating_duration_since(raft_env::now());
         if state.away == 0 || left.is_zero() {
@@ -167,25 +167,25 @@ impl Commit {
 }
 
 impl State {
-    fn check(&self) -> io::Result<()> {
+    fn check_not_failed(&self) -> io::Result<()> {
         match &self.failed {
             None => Ok(()),
             Some(why) => Err(io::Error::other(format!("the disk of all groups has failed: {why}"))),
         }
     }
 
-    fn take_batch(&mut self, bytes_max: u64) -> Vec<Queued> {
+    fn take_batch(&mut self, bytes_max: u64) -> Vec<SyncRequest> {
         let mut bytes = 0;
-        let fits = |queued: &&Queued| {
+        let fits = |queued: &&SyncRequest| {
             let is_first = bytes == 0;
-            bytes += queued.bytes();
+            bytes += queued.encoded_len();
             is_first || bytes <= bytes_max
         };
         let count = self.queue.iter().take_while(fits).count();
         self.queue.drain(..count).collect()
     }
 
-    fn on_synced(&mut self, batch: &[Queued], begin: Instant, outcome: io::Result<()>) {
+    fn on_synced(&mut self, batch: &[SyncRequest], begin: Instant, outcome: io::Result<()>) {
         self.syncing = false;
         match outcome {
             Ok(()) => {
@@ -194,7 +194,7 @@ impl State {
                 self.last_end = raft_env::now();
                 self.last_took = self.last_end - begin;
                 self.stats.syncs += 1;
-                self.stats.bytes += batch.iter().map(Queued::bytes).sum::<u64>();
+                self.stats.bytes += batch.iter().map(SyncRequest::encoded_len).sum::<u64>();
             }
             Err(error) => {
                 self.failed.get_or_insert_with(|| error.to_string());

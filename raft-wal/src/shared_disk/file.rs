@@ -4,16 +4,16 @@ use std::cell::{OnceCell, RefCell};
 use std::io;
 use std::sync::{Arc, Mutex};
 
-use super::commit::Queued;
-use super::{Claim, SecondHandle, Shared, lock};
+use super::commit::SyncRequest;
+use super::{GroupClaim, Shared, SyncHandle, lock};
 use crate::disk::DiskFile;
 use crate::format::SECTOR_BYTES;
 use crate::format::journal::JournalRecord;
 
 /// The current name of an open file.
-pub(super) struct CurrentName(Mutex<Named>);
+pub(super) struct CurrentName(Mutex<NameState>);
 
-struct Named {
+struct NameState {
     /// `None` if the file was removed, or another one replaced it.
     name: Option<String>,
     /// The number of directory syncs that had begun when the file got its name.
@@ -22,11 +22,11 @@ struct Named {
 
 impl CurrentName {
     pub(super) fn new(name: String, since: u64) -> Self {
-        Self(Mutex::new(Named { name: Some(name), since }))
+        Self(Mutex::new(NameState { name: Some(name), since }))
     }
 
     pub(super) fn set(&self, name: Option<String>, since: u64) {
-        *lock(&self.0) = Named { name, since };
+        *lock(&self.0) = NameState { name, since };
     }
 
     fn name(&self) -> Option<String> {
@@ -46,15 +46,15 @@ pub(super) struct GroupFile {
     shared: Arc<Shared>,
     file: Box<dyn DiskFile>,
     place: Arc<CurrentName>,
-    second: OnceCell<Arc<SecondHandle>>,
-    unsynced: RefCell<Unsynced>,
+    second: OnceCell<Arc<SyncHandle>>,
+    unsynced: RefCell<UnsyncedWrites>,
     /// Keeps other logs away from the files of the group.
-    _claim: Arc<Claim>,
+    _claim: Arc<GroupClaim>,
 }
 
 /// The writes since the last sync.
 #[derive(Default)]
-struct Unsynced {
+struct UnsyncedWrites {
     /// The length of the file, now and at the last sync.
     length: u64,
     synced_length: u64,
@@ -65,8 +65,8 @@ struct Unsynced {
     for_real: bool,
 }
 
-impl Unsynced {
-    fn note(&mut self, bytes: &[u8], offset: u64, bytes_max: u64) {
+impl UnsyncedWrites {
+    fn record_write(&mut self, bytes: &[u8], offset: u64, bytes_max: u64) {
         let end = offset + bytes.len() as u64;
         self.length = self.length.max(end);
         self.bytes += bytes.len() as u64;
@@ -93,7 +93,7 @@ impl GroupFile {
         shared: &Arc<Shared>,
         file: Box<dyn DiskFile>,
         place: Arc<CurrentName>,
-        claim: &Arc<Claim>,
+        claim: &Arc<GroupClaim>,
     ) -> Self {
         let (shared, claim) = (Arc::clone(shared), Arc::clone(claim));
         let (second, unsynced) = (OnceCell::new(), RefCell::default());
@@ -101,22 +101,22 @@ impl GroupFile {
     }
 
     /// A second handle of the file, for the thread that checkpoints it.
-    fn second(&self, name: &str) -> io::Result<Arc<SecondHandle>> {
+    fn sync_handle(&self, name: &str) -> io::Result<Arc<SyncHandle>> {
         if let Some(second) = self.second.get() {
             return Ok(Arc::clone(second));
         }
-        let file = self.shared.unless_failed(|| self.shared.disk.open(name))?;
+        let file = self.shared.with_poison_guard(|| self.shared.disk.open(name))?;
         Ok(Arc::clone(self.second.get_or_init(|| Arc::new(Mutex::new(file)))))
     }
 
-    fn sync_for_real(&self, name: Option<&str>) -> io::Result<()> {
+    fn sync_directly(&self, name: Option<&str>) -> io::Result<()> {
         let is_mentioned = |name: &&str| self.shared.files().mentioned.contains_key(*name);
         let Some(name) = name.filter(is_mentioned) else {
             return self.shared.sync_new_file(|| self.file.sync());
         };
         self.shared.sync_file(|| self.file.sync())?;
         // The records in the journal about this file are older.
-        self.shared.journal(Queued::Settled { file: name.to_owned() })
+        self.shared.commit_to_journal(SyncRequest::Settled { file: name.to_owned() })
     }
 }
 
@@ -130,26 +130,30 @@ impl DiskFile for GroupFile {
     }
 
     fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<usize> {
-        let written = self.shared.unless_failed(|| self.file.write_at(bytes, offset))?;
+        let written = self.shared.with_poison_guard(|| self.file.write_at(bytes, offset))?;
         let bytes_max = self.shared.commit.record_bytes_max();
-        self.unsynced.borrow_mut().note(&bytes[..written.min(bytes.len())], offset, bytes_max);
+        self.unsynced.borrow_mut().record_write(
+            &bytes[..written.min(bytes.len())],
+            offset,
+            bytes_max,
+        );
         Ok(written)
     }
 
     fn sync(&self) -> io::Result<()> {
-        let Unsynced { pieces, for_real, .. } = self.unsynced.borrow_mut().take();
+        let UnsyncedWrites { pieces, for_real, .. } = self.unsynced.borrow_mut().take();
         let name = self.place.durable_name(&self.shared).filter(|_| !for_real);
         let Some(name) = name.filter(|name| name.len() <= JournalRecord::NAME_BYTES_MAX) else {
-            return self.sync_for_real(self.place.name().as_deref());
+            return self.sync_directly(self.place.name().as_deref());
         };
         if pieces.is_empty() {
-            return self.shared.commit.check();
+            return self.shared.commit.check_not_failed();
         }
-        let Ok(handle) = self.second(&name) else {
+        let Ok(handle) = self.sync_handle(&name) else {
             // There may be too many open files. If the disk has failed, this reports it.
-            return self.sync_for_real(Some(&name));
+            return self.sync_directly(Some(&name));
         };
-        self.shared.journal(Queued::Written { file: name, pieces, handle })
+        self.shared.commit_to_journal(SyncRequest::Written { file: name, pieces, handle })
     }
 }
 

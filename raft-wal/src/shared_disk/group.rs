@@ -6,7 +6,7 @@ use std::sync::Arc;
 use raft_core::GroupId;
 
 use super::file::{CurrentName, GroupFile};
-use super::{Claim, JOURNAL_FILE, Shared, lock};
+use super::{GroupClaim, JOURNAL_FILE, Shared, lock};
 use crate::disk::{Disk, DiskFile};
 use crate::identity::IDENTITY_FILE;
 
@@ -24,11 +24,11 @@ pub(super) struct GroupDisk {
     /// The prefix of the real names of its files. It is empty for group 0, which may have been a
     /// single log before.
     prefix: String,
-    claim: Arc<Claim>,
+    claim: Arc<GroupClaim>,
 }
 
 impl GroupDisk {
-    pub(super) fn new(shared: &Arc<Shared>, group: GroupId, claim: Arc<Claim>) -> Self {
+    pub(super) fn new(shared: &Arc<Shared>, group: GroupId, claim: Arc<GroupClaim>) -> Self {
         let prefix = match group {
             GroupId(0) => String::new(),
             GroupId(group) => format!("{PREFIX}{group}."),
@@ -36,7 +36,7 @@ impl GroupDisk {
         Self { shared: Arc::clone(shared), prefix, claim }
     }
 
-    fn real(&self, name: &str) -> String {
+    fn physical_name(&self, name: &str) -> String {
         if self.prefix.is_empty() && name == IDENTITY_FILE {
             return IDENTITY_OF_FIRST.to_owned();
         }
@@ -44,20 +44,20 @@ impl GroupDisk {
     }
 
     /// The name of this file within the group, if it belongs to the group.
-    fn own<'a>(&self, real: &'a str) -> Option<&'a str> {
+    fn logical_name<'a>(&self, real: &'a str) -> Option<&'a str> {
         if self.prefix.is_empty() {
             if real == IDENTITY_OF_FIRST {
                 return Some(IDENTITY_FILE);
             }
             let is_shared = real.starts_with(JOURNAL_FILE);
-            return (!is_shared && !belongs_to_another(real)).then_some(real);
+            return (!is_shared && !has_group_prefix(real)).then_some(real);
         }
         real.strip_prefix(&self.prefix)
     }
 }
 
 /// Whether the name has a group prefix, which occurs only in a directory with several groups.
-pub(super) fn belongs_to_another(real: &str) -> bool {
+pub(super) fn has_group_prefix(real: &str) -> bool {
     let group = real.strip_prefix(PREFIX).and_then(|rest| rest.split_once('.'));
     group.is_some_and(|(number, _)| number.parse::<u64>().is_ok())
 }
@@ -65,13 +65,13 @@ pub(super) fn belongs_to_another(real: &str) -> bool {
 impl Disk for GroupDisk {
     fn list(&self) -> io::Result<Vec<String>> {
         let names = self.shared.disk.list()?;
-        Ok(names.iter().filter_map(|real| self.own(real)).map(str::to_owned).collect())
+        Ok(names.iter().filter_map(|real| self.logical_name(real)).map(str::to_owned).collect())
     }
 
     fn create(&self, name: &str) -> io::Result<Box<dyn DiskFile>> {
-        let name = self.real(name);
+        let name = self.physical_name(name);
         // Any earlier file with this name was checkpointed when it was removed or renamed.
-        let file = self.shared.unless_failed(|| self.shared.disk.create(&name))?;
+        let file = self.shared.with_poison_guard(|| self.shared.disk.create(&name))?;
         let mut files = self.shared.files();
         let place = Arc::new(CurrentName::new(name.clone(), files.directory_syncs));
         files.open.insert(name, Arc::clone(&place));
@@ -80,14 +80,14 @@ impl Disk for GroupDisk {
     }
 
     fn open(&self, name: &str) -> io::Result<Box<dyn DiskFile>> {
-        self.shared.disk.open(&self.real(name))
+        self.shared.disk.open(&self.physical_name(name))
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
-        let (from, to) = (self.real(from), self.real(to));
-        self.shared.settle(&from)?;
-        self.shared.settle(&to)?;
-        self.shared.unless_failed(|| self.shared.disk.rename(&from, &to))?;
+        let (from, to) = (self.physical_name(from), self.physical_name(to));
+        self.shared.checkpoint_file(&from)?;
+        self.shared.checkpoint_file(&to)?;
+        self.shared.with_poison_guard(|| self.shared.disk.rename(&from, &to))?;
         let mut files = self.shared.files();
         let since = files.directory_syncs;
         if let Some(replaced) = files.open.remove(&to) {
@@ -101,9 +101,9 @@ impl Disk for GroupDisk {
     }
 
     fn remove(&self, name: &str) -> io::Result<()> {
-        let name = self.real(name);
-        self.shared.settle(&name)?;
-        self.shared.unless_failed(|| self.shared.disk.remove(&name))?;
+        let name = self.physical_name(name);
+        self.shared.checkpoint_file(&name)?;
+        self.shared.with_poison_guard(|| self.shared.disk.remove(&name))?;
         let mut files = self.shared.files();
         let since = files.directory_syncs;
         if let Some(removed) = files.open.remove(&name) {
@@ -114,7 +114,9 @@ impl Disk for GroupDisk {
 
     fn is_in_place(&self, name: &str) -> bool {
         // The journal may have the only durable copy of the file's last writes.
-        [&self.real(name), JOURNAL_FILE].iter().all(|name| self.shared.disk.is_in_place(name))
+        [&self.physical_name(name), JOURNAL_FILE]
+            .iter()
+            .all(|name| self.shared.disk.is_in_place(name))
     }
 
     fn sync_directory(&self) -> io::Result<()> {
@@ -140,10 +142,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn whose_file_it_is_the_name_says() {
+    fn group_prefix_is_recognized_in_file_names() {
         let others = ["group-7.segment-1", "group-7.", "group-18446744073709551615.x"];
-        assert!(others.into_iter().all(belongs_to_another));
+        assert!(others.into_iter().all(has_group_prefix));
         let own = ["segment-1", "group-7", "group-x.segment-1", "group-.x", "7.segment-1"];
-        assert!(!own.into_iter().any(belongs_to_another));
+        assert!(!own.into_iter().any(has_group_prefix));
     }
 }

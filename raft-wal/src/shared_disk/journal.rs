@@ -3,11 +3,11 @@
 
 use std::io;
 
-use super::commit::Queued;
+use super::commit::SyncRequest;
 use crate::disk::NamedFile;
 use crate::error::DiskError;
 use crate::format::journal::{HEADERS_BYTES, JournalHeader, batch_bytes, encode_batch};
-use crate::format::mix;
+use crate::format::splitmix64;
 
 /// The journal, open for writing.
 pub(super) struct Journal {
@@ -28,7 +28,7 @@ impl Journal {
     }
 
     /// The offset of the half of this generation in the file.
-    pub(super) fn half_of(generation: u64, half_bytes: u64) -> u64 {
+    pub(super) fn half_offset(generation: u64, half_bytes: u64) -> u64 {
         generation % 2 * half_bytes
     }
 
@@ -39,7 +39,7 @@ impl Journal {
         header: &JournalHeader,
     ) -> Result<(), DiskError> {
         let copy = header.encode();
-        file.write(&[copy, copy].concat(), Self::half_of(header.generation, half_bytes))?;
+        file.write(&[copy, copy].concat(), Self::half_offset(header.generation, half_bytes))?;
         file.sync()
     }
 
@@ -47,7 +47,7 @@ impl Journal {
         self.header.generation
     }
 
-    pub(super) fn directory(&self) -> u128 {
+    pub(super) fn directory_id(&self) -> u128 {
         self.header.directory
     }
 
@@ -56,18 +56,19 @@ impl Journal {
         self.half_bytes / 4
     }
 
-    pub(super) fn has_room(&self, records: &[Queued]) -> bool {
-        self.end + batch_bytes(records.iter().map(Queued::bytes).sum()) <= self.half_bytes
+    pub(super) fn has_space(&self, records: &[SyncRequest]) -> bool {
+        self.end + batch_bytes(records.iter().map(SyncRequest::encoded_len).sum())
+            <= self.half_bytes
     }
 
     /// Switches to the other half, which must no longer be needed. Its header is durable before the
     /// first batch is written; until then, the half still has the generation before the last.
-    pub(super) fn begin_next(&mut self) -> io::Result<()> {
+    pub(super) fn switch_half(&mut self) -> io::Result<()> {
         let JournalHeader { generation, salt, directory, .. } = self.header;
         self.header = JournalHeader {
             generation: generation + 1,
             // Unpredictable without the first salt.
-            salt: mix(salt.wrapping_add(generation)),
+            salt: splitmix64(salt.wrapping_add(generation)),
             directory,
             previous_end: self.end,
         };
@@ -77,10 +78,10 @@ impl Journal {
     }
 
     /// Makes these records durable.
-    pub(super) fn append(&mut self, records: &[Queued]) -> io::Result<()> {
-        let records = records.iter().flat_map(Queued::records);
+    pub(super) fn append(&mut self, records: &[SyncRequest]) -> io::Result<()> {
+        let records = records.iter().flat_map(SyncRequest::records);
         encode_batch(&mut self.buffer, self.header.salt, self.end, records);
-        let start = Self::half_of(self.header.generation, self.half_bytes);
+        let start = Self::half_offset(self.header.generation, self.half_bytes);
         let written = self.file.write(&self.buffer, start + self.end);
         written.and_then(|()| self.file.sync()).map_err(io::Error::other)?;
         self.end += self.buffer.len() as u64;

@@ -12,17 +12,18 @@
 use std::collections::BTreeMap;
 use std::io;
 
-use super::group::{IDENTITY_OF_FIRST, belongs_to_another};
+use super::group::{IDENTITY_OF_FIRST, has_group_prefix};
 use super::journal::Journal;
 use super::{JOURNAL_FILE, TEMPORARY_JOURNAL_FILE};
 use crate::disk::{Disk, NamedFile, random, remove, sync_directory};
 use crate::error::{DiskError, OpenError};
 use crate::format::journal::{
-    HEADERS_BYTES, JournalHeader, JournalRecord, NoHeader, begins_batch, decode_batch,
+    HEADERS_BYTES, JournalHeader, JournalHeaderError, JournalRecord, decode_batch,
+    has_batch_header_at,
 };
 use crate::format::{BLOCK_BYTES, SECTOR_BYTES};
-use crate::identity::{IDENTITY_FILE, Stored};
-use crate::spare::fill;
+use crate::identity::{IDENTITY_FILE, StoredIdentity};
+use crate::spare::zero_fill;
 
 /// The maximum length of a journal, in bytes.
 const JOURNAL_BYTES_MAX: u64 = 1 << 30;
@@ -30,7 +31,7 @@ const JOURNAL_BYTES_MAX: u64 = 1 << 30;
 /// Replays the journal of this disk into the files, and begins a new one with halves of this
 /// length.
 pub(super) fn open(disk: &dyn Disk, half_bytes: u64) -> Result<Journal, OpenError> {
-    let names = disk.list().map_err(DiskError::of("list", "the directory"))?;
+    let names = disk.list().map_err(DiskError::context("list", "the directory"))?;
     let has = |name: &str| names.iter().any(|it| it == name);
     if has(TEMPORARY_JOURNAL_FILE) {
         remove(disk, TEMPORARY_JOURNAL_FILE)?;
@@ -38,35 +39,35 @@ pub(super) fn open(disk: &dyn Disk, half_bytes: u64) -> Result<Journal, OpenErro
     let directory = if has(JOURNAL_FILE) {
         let (content, length) = NamedFile::read(disk, JOURNAL_FILE, JOURNAL_BYTES_MAX)?;
         if length > JOURNAL_BYTES_MAX || !length.is_multiple_of(2 * BLOCK_BYTES as u64) {
-            return Err(damaged(0, "its length changed"));
+            return Err(corrupt_journal(0, "its length changed"));
         }
         let halves = content.split_at(content.len() / 2);
-        put_into_files(disk, [halves.0, halves.1])?.directory
-    } else if let Some(file) = names.iter().find(|name| belongs_to_another(name)) {
+        replay_into_files(disk, [halves.0, halves.1])?.directory
+    } else if let Some(file) = names.iter().find(|name| has_group_prefix(name)) {
         let what = format!("it is missing, and there are files of several groups, such as {file}");
-        return Err(damaged(0, &what));
+        return Err(corrupt_journal(0, &what));
     } else if has(IDENTITY_FILE) {
         // The directory of a single log keeps its number, which other nodes may know.
-        Stored::load(disk)?.0.identity.incarnation
+        StoredIdentity::load(disk)?.0.identity.incarnation
     } else {
         u128::from(random(disk)?) << 64 | u128::from(random(disk)?)
     };
-    let journal = begin(disk, half_bytes, directory)?;
+    let journal = create_journal(disk, half_bytes, directory)?;
     if has(IDENTITY_FILE) {
-        take_over(disk, has(IDENTITY_OF_FIRST))?;
+        migrate_single_log(disk, has(IDENTITY_OF_FIRST))?;
     }
     Ok(journal)
 }
 
 /// Turns a single log into that of group 0. The journal is already durable, so after a crash the
 /// next start continues here. The journal has no data yet that only this log would need.
-fn take_over(disk: &dyn Disk, is_done: bool) -> Result<(), DiskError> {
+fn migrate_single_log(disk: &dyn Disk, is_done: bool) -> Result<(), DiskError> {
     if is_done {
         // Both names exist only if the system has restored the old one.
         remove(disk, IDENTITY_FILE)?;
     } else {
         disk.rename(IDENTITY_FILE, IDENTITY_OF_FIRST)
-            .map_err(DiskError::of("rename", IDENTITY_FILE))?;
+            .map_err(DiskError::context("rename", IDENTITY_FILE))?;
     }
     sync_directory(disk)
 }
@@ -74,9 +75,9 @@ fn take_over(disk: &dyn Disk, is_done: bool) -> Result<(), DiskError> {
 /// Creates the journal in a new file, which replaces the old one when all of it is durable. The
 /// name of the old one may exist only in the memory of the system, after a failed sync of the
 /// directory.
-fn begin(disk: &dyn Disk, half_bytes: u64, directory: u128) -> Result<Journal, DiskError> {
+fn create_journal(disk: &dyn Disk, half_bytes: u64, directory: u128) -> Result<Journal, DiskError> {
     let mut file = NamedFile::create(disk, TEMPORARY_JOURNAL_FILE.to_owned())?;
-    fill(&file, 2 * half_bytes)?;
+    zero_fill(&file, 2 * half_bytes)?;
     let header = JournalHeader { generation: 1, salt: random(disk)?, directory, previous_end: 0 };
     Journal::write_header(&file, half_bytes, &header)?;
     file.rename(disk, JOURNAL_FILE.to_owned())?;
@@ -84,46 +85,51 @@ fn begin(disk: &dyn Disk, half_bytes: u64, directory: u128) -> Result<Journal, D
     Ok(Journal::new(file, half_bytes, header))
 }
 
-fn damaged(offset: u64, what: &str) -> OpenError {
+fn corrupt_journal(offset: u64, what: &str) -> OpenError {
     OpenError::corrupt(JOURNAL_FILE, offset, what)
 }
 
 /// Replays the two newest generations, and returns the header of the newest.
-fn put_into_files(disk: &dyn Disk, halves: [&[u8]; 2]) -> Result<JournalHeader, OpenError> {
+fn replay_into_files(disk: &dyn Disk, halves: [&[u8]; 2]) -> Result<JournalHeader, OpenError> {
     let headers = [find_header(halves[0])?, find_header(halves[1])?];
     let newest = headers.into_iter().flatten().max_by_key(|header| header.generation);
-    let newest = newest.ok_or_else(|| damaged(0, "all copies of its header are damaged"))?;
+    let newest =
+        newest.ok_or_else(|| corrupt_journal(0, "all copies of its header are damaged"))?;
     let half_of = |generation: u64| halves[(generation % 2) as usize];
     if newest.previous_end == 0 {
         // This is the first generation. If the other half has anything but zeros, its header is
         // damaged.
         let other = half_of(newest.generation + 1);
         if other.iter().take(HEADERS_BYTES as usize).any(|byte| *byte != 0) {
-            let start = Journal::half_of(newest.generation + 1, halves[0].len() as u64);
-            return Err(damaged(start, "both copies of a header are damaged"));
+            let start = Journal::half_offset(newest.generation + 1, halves[0].len() as u64);
+            return Err(corrupt_journal(start, "both copies of a header are damaged"));
         }
     }
-    let mut wanted = Wanted::new();
+    let mut wanted = PendingWrites::new();
     if newest.previous_end > 0 {
         let generation = newest.generation - 1;
         let header = headers.into_iter().flatten().find(|it| it.generation == generation);
-        let start = Journal::half_of(generation, halves[0].len() as u64);
-        let header = header.ok_or_else(|| damaged(start, "both copies of a header are damaged"))?;
+        let start = Journal::half_offset(generation, halves[0].len() as u64);
+        let header =
+            header.ok_or_else(|| corrupt_journal(start, "both copies of a header are damaged"))?;
         let end = read_batches(half_of(generation), &header, &mut wanted);
         if end as u64 != newest.previous_end {
-            return Err(damaged(start + end as u64, "a batch that was durable does not read"));
+            return Err(corrupt_journal(
+                start + end as u64,
+                "a batch that was durable does not read",
+            ));
         }
     }
     let half = half_of(newest.generation);
     let end = read_batches(half, &newest, &mut wanted);
     let mut later = (end..half.len()).step_by(SECTOR_BYTES);
-    if later.any(|at| begins_batch(half, newest.salt, at) && at > end) {
-        let start = Journal::half_of(newest.generation, halves[0].len() as u64);
-        return Err(damaged(start + end as u64, "a batch that was durable does not read"));
+    if later.any(|at| has_batch_header_at(half, newest.salt, at) && at > end) {
+        let start = Journal::half_offset(newest.generation, halves[0].len() as u64);
+        return Err(corrupt_journal(start + end as u64, "a batch that was durable does not read"));
     }
     let files = wanted.len();
     for (file, pieces) in wanted {
-        put_into_file(disk, file, &pieces)?;
+        replay_into_file(disk, file, &pieces)?;
     }
     tracing::debug!(files, "replayed the journal into the files");
     Ok(newest)
@@ -139,8 +145,8 @@ fn find_header(half: &[u8]) -> Result<Option<JournalHeader>, OpenError> {
             Ok(header) if newest.is_none_or(|it| it.generation < header.generation) => {
                 newest = Some(header);
             }
-            Ok(_) | Err(NoHeader::Damaged) => {}
-            Err(NoHeader::Version(found)) => {
+            Ok(_) | Err(JournalHeaderError::Damaged) => {}
+            Err(JournalHeaderError::Version(found)) => {
                 let file = JOURNAL_FILE.to_owned();
                 return Err(OpenError::UnsupportedVersion { file, found });
             }
@@ -150,10 +156,14 @@ fn find_header(half: &[u8]) -> Result<Option<JournalHeader>, OpenError> {
 }
 
 /// The bytes to write into each file, in this order.
-type Wanted<'a> = BTreeMap<&'a str, Vec<(u64, &'a [u8])>>;
+type PendingWrites<'a> = BTreeMap<&'a str, Vec<(u64, &'a [u8])>>;
 
 /// Reads batches up to the first invalid one, and returns the offset of that one.
-fn read_batches<'a>(half: &'a [u8], header: &JournalHeader, wanted: &mut Wanted<'a>) -> usize {
+fn read_batches<'a>(
+    half: &'a [u8],
+    header: &JournalHeader,
+    wanted: &mut PendingWrites<'a>,
+) -> usize {
     let mut at = HEADERS_BYTES as usize;
     while let Some((records, end)) = decode_batch(half, header.salt, at) {
         for record in records {
@@ -169,7 +179,7 @@ fn read_batches<'a>(half: &'a [u8], header: &JournalHeader, wanted: &mut Wanted<
     at
 }
 
-fn put_into_file(disk: &dyn Disk, name: &str, pieces: &[(u64, &[u8])]) -> Result<(), OpenError> {
+fn replay_into_file(disk: &dyn Disk, name: &str, pieces: &[(u64, &[u8])]) -> Result<(), OpenError> {
     let file = match NamedFile::open_to_write(disk, name) {
         // The name was durable, and a file is removed only after a record in the journal.
         Err(error) if error.kind() == io::ErrorKind::NotFound => {

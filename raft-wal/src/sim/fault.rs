@@ -37,7 +37,7 @@ impl Operation {
     #[doc(alias = "READ_ONLY")]
     pub const LOOKS: &[Self] = &[Self::List, Self::Open, Self::Read];
 
-    pub(super) fn changes(self) -> bool {
+    pub(super) fn is_mutation(self) -> bool {
         Self::CHANGES.contains(&self)
     }
 }
@@ -84,7 +84,7 @@ pub enum Fault {
 }
 
 impl Fault {
-    fn can_hit(self, operation: Operation) -> bool {
+    fn applies_to(self, operation: Operation) -> bool {
         match self {
             Self::LostWrite | Self::LostSector | Self::MisplacedInFile | Self::MisplacedInOther => {
                 operation == Operation::Write
@@ -178,7 +178,7 @@ impl FaultRule {
     }
 
     /// The fault, if the rule hits this time. `random` draws a number.
-    pub(super) fn hit(&mut self, random: impl FnOnce() -> u64) -> Option<Fault> {
+    pub(super) fn try_fire(&mut self, random: impl FnOnce() -> u64) -> Option<Fault> {
         if self.after > 0 {
             self.after -= 1;
             return None;
@@ -188,7 +188,7 @@ impl FaultRule {
         hits.then_some(self.fault)
     }
 
-    pub(super) fn can_hit_again(&self) -> bool {
+    pub(super) fn is_active(&self) -> bool {
         self.times > 0
     }
 
@@ -199,7 +199,7 @@ impl FaultRule {
         target: Target<'_>,
         names: &BTreeMap<String, u64>,
     ) -> bool {
-        self.fault.can_hit(operation)
+        self.fault.applies_to(operation)
             && self.operations.contains(&operation)
             && (self.prefix.is_empty()
                 || match target {

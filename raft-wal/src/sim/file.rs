@@ -45,14 +45,14 @@ pub(super) struct FileState {
 }
 
 impl FileState {
-    pub(super) fn durable(content: &[u8]) -> Self {
+    pub(super) fn with_durable_content(content: &[u8]) -> Self {
         let mut file = Self::default();
         file.write(content, 0);
         file.sync();
         file
     }
 
-    pub(super) fn bytes(&self) -> usize {
+    pub(super) fn byte_len(&self) -> usize {
         self.bytes
     }
 
@@ -66,7 +66,7 @@ impl FileState {
             return None;
         }
         let mut rest = &mut into[..count];
-        for (sector, range) in pieces(start, end) {
+        for (sector, range) in sector_ranges(start, end) {
             let (piece, behind) = rest.split_at_mut(range.len());
             piece.copy_from_slice(&bytes_of(&self.sectors[sector].content)[range]);
             rest = behind;
@@ -83,7 +83,7 @@ impl FileState {
         let start = offset.min(self.bytes);
         let end = offset.saturating_add(count).min(self.bytes);
         let mut bytes = Vec::with_capacity(end - start);
-        for (sector, range) in pieces(start, end) {
+        for (sector, range) in sector_ranges(start, end) {
             bytes.extend_from_slice(&bytes_of(&self.sectors[sector].content)[range]);
         }
         bytes
@@ -99,7 +99,7 @@ impl FileState {
         self.bytes = self.bytes.max(end);
         self.sectors.resize_with(self.bytes.div_ceil(SECTOR_BYTES), Sector::default);
         let mut rest = bytes;
-        for (number, range) in pieces(offset, end) {
+        for (number, range) in sector_ranges(offset, end) {
             let (piece, behind) = rest.split_at(range.len());
             let sector = &mut self.sectors[number];
             if let Ok(whole) = piece.try_into() {
@@ -117,9 +117,9 @@ impl FileState {
     }
 
     /// Whether a write of these bytes would have to read an unreadable sector.
-    pub(super) fn needs_unreadable(&self, offset: usize, count: usize) -> bool {
+    pub(super) fn write_hits_unreadable(&self, offset: usize, count: usize) -> bool {
         !self.unreadable.is_empty()
-            && pieces(offset, offset + count).any(|(sector, range)| {
+            && sector_ranges(offset, offset + count).any(|(sector, range)| {
                 range.len() < SECTOR_BYTES && self.unreadable.contains(&sector)
             })
     }
@@ -128,7 +128,7 @@ impl FileState {
     pub(super) fn sync(&mut self) -> usize {
         let dirty = std::mem::take(&mut self.dirty);
         for &sector in &dirty {
-            self.settle(sector);
+            self.persist_sector(sector);
         }
         self.durable_bytes = self.bytes;
         let count = dirty.len();
@@ -142,40 +142,40 @@ impl FileState {
     /// lost.
     pub(super) fn fail_sync(&mut self, mut arrives: impl FnMut() -> bool) {
         self.sync_failed = true;
-        for sector in self.unsynced() {
+        for sector in self.unsynced_sectors() {
             if arrives() {
-                self.settle(sector);
+                self.persist_sector(sector);
             }
         }
         for sector in std::mem::take(&mut self.dirty) {
-            self.hide(sector);
+            self.mark_clean_unpersisted(sector);
         }
     }
 
     /// The dirty sectors in order, without those that make no difference.
-    pub(super) fn unsynced(&self) -> Vec<usize> {
+    pub(super) fn unsynced_sectors(&self) -> Vec<usize> {
         let mut unsynced: Vec<usize> =
-            self.dirty.iter().copied().filter(|&sector| self.matters(sector)).collect();
+            self.dirty.iter().copied().filter(|&sector| self.has_unsynced_change(sector)).collect();
         unsynced.sort_unstable();
         unsynced
     }
 
-    fn matters(&self, sector: usize) -> bool {
+    fn has_unsynced_change(&self, sector: usize) -> bool {
         let Sector { content, durable, dirty, .. } = &self.sectors[sector];
-        let longer = self.end_of(sector) > self.durable_bytes;
-        *dirty && (longer || !same(content, durable))
+        let longer = self.sector_end(sector) > self.durable_bytes;
+        *dirty && (longer || !is_same_content(content, durable))
     }
 
-    fn end_of(&self, sector: usize) -> usize {
+    fn sector_end(&self, sector: usize) -> usize {
         ((sector + 1) * SECTOR_BYTES).min(self.bytes)
     }
 
     /// Makes one sector durable.
-    fn settle(&mut self, number: usize) {
-        let end = self.end_of(number);
+    fn persist_sector(&mut self, number: usize) {
+        let end = self.sector_end(number);
         let sector = &mut self.sectors[number];
         sector.dirty = false;
-        if !same(&sector.content, &sector.durable) {
+        if !is_same_content(&sector.content, &sector.durable) {
             let content = sector.content.clone();
             sector.older = std::mem::replace(&mut sector.durable, content);
         }
@@ -183,24 +183,24 @@ impl FileState {
     }
 
     /// Marks a sector as clean, although its durable content may differ.
-    fn hide(&mut self, number: usize) {
+    fn mark_clean_unpersisted(&mut self, number: usize) {
         let sector = &mut self.sectors[number];
         sector.dirty = false;
-        if !same(&sector.content, &sector.durable) {
+        if !is_same_content(&sector.content, &sector.durable) {
             self.hidden.push(number);
         }
     }
 
     /// Loses sectors that were just written, without an error.
-    pub(super) fn lose_quietly(&mut self, sectors: std::ops::Range<usize>) {
+    pub(super) fn drop_write_silently(&mut self, sectors: std::ops::Range<usize>) {
         self.dirty.retain(|sector| !sectors.contains(sector));
         for sector in sectors {
-            self.hide(sector);
+            self.mark_clean_unpersisted(sector);
         }
     }
 
     /// The cached content of this sector.
-    pub(super) fn sector(&self, sector: usize) -> Option<Content> {
+    pub(super) fn cached_sector(&self, sector: usize) -> Option<Content> {
         self.sectors.get(sector).map(|sector| sector.content.clone())
     }
 
@@ -211,45 +211,45 @@ impl FileState {
 
     /// Overwrites this durable sector with one that was written to another place. The cache does
     /// not change.
-    pub(super) fn receive(&mut self, number: usize, content: Content) {
-        let cut = self.cut(number, content);
+    pub(super) fn apply_misdirected_write(&mut self, number: usize, content: Content) {
+        let cut = self.clip_to_durable(number, content);
         let sector = &mut self.sectors[number];
-        if !same(&sector.durable, &cut) {
+        if !is_same_content(&sector.durable, &cut) {
             sector.older = std::mem::replace(&mut sector.durable, cut);
             self.hidden.push(number);
         }
     }
 
     /// Clears the part of the content after the durable end.
-    fn cut(&self, sector: usize, mut content: Content) -> Content {
-        cut_off(&mut content, sector, self.durable_bytes);
+    fn clip_to_durable(&self, sector: usize, mut content: Content) -> Content {
+        zero_past_end(&mut content, sector, self.durable_bytes);
         content
     }
 
     /// Cuts the power. `survives` decides for each unsynced sector, in ascending order.
     pub(super) fn lose_unsynced(&mut self, mut survives: impl FnMut() -> bool) {
-        for sector in self.unsynced() {
+        for sector in self.unsynced_sectors() {
             if survives() {
-                self.settle(sector);
+                self.persist_sector(sector);
             }
         }
         for number in std::mem::take(&mut self.dirty) {
             self.sectors[number].dirty = false;
             self.hidden.push(number);
         }
-        self.forget_cache();
-        self.end_at(self.durable_bytes);
+        self.drop_cache();
+        self.shrink_to(self.durable_bytes);
         self.sync_failed = false;
     }
 
     /// Whether a power cut, or emptying the cache, would change nothing.
-    pub(super) fn is_settled(&self) -> bool {
+    pub(super) fn is_fully_durable(&self) -> bool {
         let same_length = self.durable_bytes == self.bytes;
         self.dirty.is_empty() && self.hidden.is_empty() && same_length && !self.sync_failed
     }
 
     /// Empties the cache: reads of clean sectors now come from the disk.
-    pub(super) fn forget_cache(&mut self) {
+    pub(super) fn drop_cache(&mut self) {
         let mut hidden = std::mem::take(&mut self.hidden);
         hidden.retain(|&number| {
             let sector = &mut self.sectors[number];
@@ -265,7 +265,7 @@ impl FileState {
     pub(super) fn overwrite(&mut self, bytes: &[u8], offset: usize) {
         let end = offset.saturating_add(bytes.len()).min(self.bytes);
         let mut rest = bytes;
-        for (number, range) in pieces(offset.min(end), end) {
+        for (number, range) in sector_ranges(offset.min(end), end) {
             let (piece, behind) = rest.split_at(range.len());
             let room = self.durable_bytes.saturating_sub(number * SECTOR_BYTES + range.start);
             let sector = &mut self.sectors[number];
@@ -273,7 +273,7 @@ impl FileState {
             patch(&mut sector.durable, &piece[..piece.len().min(room)], range.start);
             // After the durable end, only the cache has the new bytes.
             if !sector.dirty {
-                self.hide(number);
+                self.mark_clean_unpersisted(number);
             }
             rest = behind;
         }
@@ -282,7 +282,7 @@ impl FileState {
     /// At rest: restores the sector from before the last write that changed it.
     pub(super) fn make_stale(&mut self, number: usize) {
         if number < self.sectors.len() {
-            let older = self.cut(number, self.sectors[number].older.clone());
+            let older = self.clip_to_durable(number, self.sectors[number].older.clone());
             let sector = &mut self.sectors[number];
             sector.durable = older.clone();
             sector.content = older;
@@ -296,16 +296,16 @@ impl FileState {
 
     /// At rest: truncates the file.
     pub(super) fn truncate(&mut self, bytes: usize) {
-        self.end_at(self.bytes.min(bytes));
+        self.shrink_to(self.bytes.min(bytes));
         if let Some((number, last)) = self.sectors.iter_mut().enumerate().next_back() {
             for content in [&mut last.content, &mut last.durable, &mut last.older] {
-                cut_off(content, number, bytes);
+                zero_past_end(content, number, bytes);
             }
         }
     }
 
     /// Shortens the file to this length, and drops the state of later sectors.
-    fn end_at(&mut self, bytes: usize) {
+    fn shrink_to(&mut self, bytes: usize) {
         self.bytes = bytes;
         self.durable_bytes = self.durable_bytes.min(bytes);
         let sectors = bytes.div_ceil(SECTOR_BYTES);
@@ -326,7 +326,10 @@ impl FileState {
 }
 
 /// The sectors between two offsets, each with the range of its bytes that lies between them.
-fn pieces(start: usize, end: usize) -> impl Iterator<Item = (usize, std::ops::Range<usize>)> {
+fn sector_ranges(
+    start: usize,
+    end: usize,
+) -> impl Iterator<Item = (usize, std::ops::Range<usize>)> {
     let sectors = start / SECTOR_BYTES..end.div_ceil(SECTOR_BYTES);
     sectors.filter(move |_| start < end).map(move |sector| {
         let first = sector * SECTOR_BYTES;
@@ -343,7 +346,7 @@ pub(super) fn bytes_of(content: &Content) -> &[u8; SECTOR_BYTES] {
     content.as_deref().unwrap_or(&ZEROS)
 }
 
-fn same(one: &Content, other: &Content) -> bool {
+fn is_same_content(one: &Content, other: &Content) -> bool {
     match (one, other) {
         (Some(one), Some(other)) => Arc::ptr_eq(one, other) || one == other,
         (one, other) => bytes_of(one) == bytes_of(other),
@@ -351,7 +354,7 @@ fn same(one: &Content, other: &Content) -> bool {
 }
 
 /// Clears the content of this sector after the end of a file of this length.
-fn cut_off(content: &mut Content, sector: usize, bytes: usize) {
+fn zero_past_end(content: &mut Content, sector: usize, bytes: usize) {
     let room = bytes.saturating_sub(sector * SECTOR_BYTES).min(SECTOR_BYTES);
     patch(content, &ZEROS[room..], room);
 }

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 use super::SimDisk;
 use super::file::FileState;
 use super::state::{NameChange, State};
-use crate::format::mix;
+use crate::format::splitmix64;
 
 /// An unsynced change, which a power cut may keep or lose.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -52,7 +52,7 @@ pub struct PowerCuts {
 pub struct PowerCut {
     /// The disk at the start of the next boot.
     pub disk: SimDisk,
-    /// The changes that survived: indexes into the result of [`SimDisk::unsynced`] before the cut.
+    /// The changes that survived: indexes into the result of [`SimDisk::unsynced_changes`] before the cut.
     pub survived: Vec<usize>,
 }
 
@@ -60,10 +60,10 @@ impl PowerCuts {
     /// Whether this includes every subset.
     #[must_use]
     pub fn is_exhaustive(&self) -> bool {
-        subsets(self.items).is_some_and(|subsets| subsets == self.count)
+        subset_count(self.items).is_some_and(|subsets| subsets == self.count)
     }
 
-    fn choose(&self, number: usize, fork: &mut State) -> Vec<bool> {
+    fn choose_survivors(&self, number: usize, fork: &mut State) -> Vec<bool> {
         if self.is_exhaustive() {
             return (0..self.items).map(|item| number >> item & 1 == 1).collect();
         }
@@ -84,8 +84,8 @@ impl Iterator for PowerCuts {
         }
         let number = self.next;
         self.next += 1;
-        let mut fork = self.base.fork(mix(self.seed).wrapping_add(number as u64));
-        let survives = self.choose(number, &mut fork);
+        let mut fork = self.base.fork(splitmix64(self.seed).wrapping_add(number as u64));
+        let survives = self.choose_survivors(number, &mut fork);
         fork.cut_power(&survives);
         let survived = (0..self.items).filter(|&item| survives[item]).collect();
         let disk = SimDisk { state: Arc::new(Mutex::new(fork)), life: None };
@@ -101,7 +101,7 @@ impl Iterator for PowerCuts {
 impl ExactSizeIterator for PowerCuts {}
 
 /// The number of subsets of this many items, if it fits.
-fn subsets(items: usize) -> Option<usize> {
+fn subset_count(items: usize) -> Option<usize> {
     u32::try_from(items).ok().and_then(|items| 1_usize.checked_shl(items))
 }
 
@@ -111,11 +111,11 @@ impl SimDisk {
     /// with the same content, and those of files that no name can lead to.
     #[must_use]
     pub fn unsynced(&self) -> Vec<Unsynced> {
-        self.state().unsynced()
+        self.state().unsynced_changes()
     }
 
     /// A copy of this disk after a power cut. `survives` decides for each index of
-    /// [`unsynced`](Self::unsynced) whether that change survives.
+    /// [`unsynced_changes`](Self::unsynced_changes) whether that change survives.
     #[must_use]
     pub fn after_power_cut(&self, seed: u64, survives: impl FnMut(usize) -> bool) -> Self {
         let mut fork = self.state().fork(seed);
@@ -125,7 +125,7 @@ impl SimDisk {
     }
 
     /// Crash states: copies of this disk after a power loss. There is one for every subset of the
-    /// [unsynced](Self::unsynced) changes, if there are at most `count_max` subsets. Otherwise
+    /// [unsynced](Self::unsynced_changes) changes, if there are at most `count_max` subsets. Otherwise
     /// there are `count_max` copies: nothing survives, everything survives, and random subsets from
     /// this seed.
     #[doc(alias = "crash states")]
@@ -133,21 +133,21 @@ impl SimDisk {
     pub fn power_cuts(&self, count_max: usize, seed: u64) -> PowerCuts {
         let base = self.state().fork(seed);
         let items = base.unsynced_count();
-        let count = subsets(items).unwrap_or(usize::MAX).min(count_max);
+        let count = subset_count(items).unwrap_or(usize::MAX).min(count_max);
         PowerCuts { base, seed, items, next: 0, count }
     }
 }
 
 impl State {
-    fn unsynced(&self) -> Vec<Unsynced> {
+    fn unsynced_changes(&self) -> Vec<Unsynced> {
         let changes = self.name_changes.iter().cloned().map(|change| match change {
             NameChange::Create { name, .. } => Unsynced::Create { name },
             NameChange::Rename { from, to, .. } => Unsynced::Rename { from, to },
             NameChange::Remove { name } => Unsynced::Remove { name },
         });
         let mut unsynced: Vec<Unsynced> = changes.collect();
-        for (_, state, name) in self.at_risk() {
-            let sectors = state.unsynced().into_iter();
+        for (_, state, name) in self.files_at_risk() {
+            let sectors = state.unsynced_sectors().into_iter();
             unsynced.extend(
                 sectors.map(|sector| Unsynced::Sector {
                     name: name.to_owned(),
@@ -160,8 +160,8 @@ impl State {
 
     /// The files that a power cut could change, each with a name that it has or may get. Files that
     /// no name leads to are lost anyway.
-    fn at_risk(&self) -> impl Iterator<Item = (u64, &FileState, &str)> {
-        let unsettled = self.files.iter().filter(|(_, state)| !state.is_settled());
+    fn files_at_risk(&self) -> impl Iterator<Item = (u64, &FileState, &str)> {
+        let unsettled = self.files.iter().filter(|(_, state)| !state.is_fully_durable());
         unsettled
             .filter_map(|(&file, state)| Some((file, state.as_ref(), self.possible_name(file)?)))
     }
@@ -175,7 +175,8 @@ impl State {
     }
 
     fn unsynced_count(&self) -> usize {
-        let sectors: usize = self.at_risk().map(|(_, state, _)| state.unsynced().len()).sum();
+        let sectors: usize =
+            self.files_at_risk().map(|(_, state, _)| state.unsynced_sectors().len()).sum();
         self.name_changes.len() + sectors
     }
 
@@ -184,23 +185,23 @@ impl State {
         let mut survives = Vec::new();
         // Each name change survives independently, which is harsher than journalling file systems
         // are.
-        let keep_in_eight = [0, 4, 8][self.below(3)];
+        let keep_in_eight = [0, 4, 8][self.random_below(3)];
         let names = self.name_changes.len();
         survives.extend((0..names).map(|_| self.next_random() % 8 < keep_in_eight));
         let sectors: Vec<usize> =
-            self.at_risk().map(|(_, state, _)| state.unsynced().len()).collect();
+            self.files_at_risk().map(|(_, state, _)| state.unsynced_sectors().len()).collect();
         for sectors in sectors {
-            let keep_in_eight = self.keep_in_eight();
+            let keep_in_eight = self.draw_survival_eighths();
             survives.extend((0..sectors).map(|_| self.next_random() % 8 < keep_in_eight));
         }
         survives
     }
 
-    /// Cuts the power. `survives` is in the order of [`SimDisk::unsynced`].
+    /// Cuts the power. `survives` is in the order of [`SimDisk::unsynced_changes`].
     pub(super) fn cut_power(&mut self, survives: &[bool]) {
         let mut survives = survives.iter().copied();
         let mut survives = || survives.next().unwrap_or(false);
-        let at_risk: Vec<u64> = self.at_risk().map(|(file, ..)| file).collect();
+        let at_risk: Vec<u64> = self.files_at_risk().map(|(file, ..)| file).collect();
         for change in std::mem::take(&mut self.name_changes) {
             if survives() {
                 change.apply(&mut self.durable_names);
@@ -225,7 +226,7 @@ impl State {
             self.stats.files_torn += u64::from(kept > 0 && lost > 0);
         }
         self.stats.power_cuts += 1;
-        self.begin_life();
+        self.begin_boot();
     }
 }
 

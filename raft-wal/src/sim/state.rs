@@ -10,7 +10,7 @@ use super::fault::{Fault, FaultRule, Operation, Target};
 use super::file::{FILE_BYTES_MAX, FileState};
 use super::latency::Latency;
 use super::stats::SimStats;
-use crate::format::{SECTOR_BYTES, mix};
+use crate::format::{SECTOR_BYTES, splitmix64};
 
 #[derive(Default)]
 pub(super) struct State {
@@ -49,7 +49,7 @@ pub(super) enum NameChange {
 
 /// The outcome of an operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Fate {
+pub(super) enum OpOutcome {
     Succeeds,
     /// It returns an error, or the power fails. It may have happened in part.
     Fails,
@@ -58,7 +58,7 @@ pub(super) enum Fate {
 }
 
 impl State {
-    pub(super) fn check_life(&self, life: Option<u64>) -> io::Result<()> {
+    pub(super) fn check_boot(&self, life: Option<u64>) -> io::Result<()> {
         if self.powerless || life.is_some_and(|life| life != self.life) {
             return Err(io::Error::other("the simulated machine is off"));
         }
@@ -68,7 +68,7 @@ impl State {
     /// An independent copy, without faults and with its own random numbers.
     pub(super) fn fork(&self, seed: u64) -> Self {
         Self {
-            random: mix(seed ^ 0xF02C),
+            random: splitmix64(seed ^ 0xF02C),
             capacity: self.capacity,
             copies: self.copies,
             latency: self.latency,
@@ -81,7 +81,7 @@ impl State {
         }
     }
 
-    pub(super) fn begin_life(&mut self) {
+    pub(super) fn begin_boot(&mut self) {
         self.handles.clear();
         self.collect_garbage();
         self.life += 1;
@@ -100,7 +100,7 @@ impl State {
     }
 
     /// The fault that hits this operation, from the first rule that applies.
-    pub(super) fn due(&mut self, operation: Operation, target: Target<'_>) -> Option<Fault> {
+    pub(super) fn next_fault(&mut self, operation: Operation, target: Target<'_>) -> Option<Fault> {
         if self.rules.is_empty() {
             return None;
         }
@@ -108,26 +108,26 @@ impl State {
         let mut due = None;
         for rule in &mut rules {
             if due.is_none() && rule.matches(operation, target, &self.names) {
-                due = rule.hit(|| self.next_random());
+                due = rule.try_fire(|| self.next_random());
             }
         }
-        rules.retain(FaultRule::can_hit_again);
+        rules.retain(FaultRule::is_active);
         self.rules = rules;
         due
     }
 
     pub(super) fn next_random(&mut self) -> u64 {
         self.random = self.random.wrapping_add(0x9E37_79B9_7F4A_7C15);
-        mix(self.random)
+        splitmix64(self.random)
     }
 
-    pub(super) fn below(&mut self, bound: usize) -> usize {
+    pub(super) fn random_below(&mut self, bound: usize) -> usize {
         // The bias of the remainder does not matter here.
         (self.next_random() % bound.max(1) as u64) as usize
     }
 
     /// Counts an injected error.
-    pub(super) fn note_error(&mut self, operation: Operation) {
+    pub(super) fn count_error(&mut self, operation: Operation) {
         let stats = &mut self.stats;
         *match operation {
             Operation::List | Operation::Open | Operation::Read => &mut stats.read_errors,
@@ -140,11 +140,11 @@ impl State {
         } += 1;
     }
 
-    pub(super) fn charge_operation(&mut self, operation: Operation) {
-        self.charge(self.latency.of(operation));
+    pub(super) fn add_operation_cost(&mut self, operation: Operation) {
+        self.add_cost(self.latency.fixed_ns(operation));
     }
 
-    pub(super) fn charge(&mut self, nanoseconds: u64) {
+    pub(super) fn add_cost(&mut self, nanoseconds: u64) {
         self.cost_ns = self.cost_ns.saturating_add(nanoseconds);
     }
 
@@ -157,30 +157,30 @@ impl State {
     }
 
     pub(super) fn file(&self, file: u64) -> io::Result<&FileState> {
-        self.files.get(&file).map(AsRef::as_ref).ok_or_else(gone)
+        self.files.get(&file).map(AsRef::as_ref).ok_or_else(file_gone_error)
     }
 
     pub(super) fn file_mut(&mut self, file: u64) -> io::Result<&mut FileState> {
-        self.files.get_mut(&file).map(Arc::make_mut).ok_or_else(gone)
+        self.files.get_mut(&file).map(Arc::make_mut).ok_or_else(file_gone_error)
     }
 }
 
-fn gone() -> io::Error {
+fn file_gone_error() -> io::Error {
     io::Error::other("the simulated file is gone")
 }
 
 /// Operations on names.
 impl State {
     /// Counts a new handle of this file in this boot, unless the operation fails.
-    pub(super) fn opened(&mut self, file: u64, fate: Fate) -> (u64, u64) {
-        if fate == Fate::Succeeds {
+    pub(super) fn open_handle(&mut self, file: u64, fate: OpOutcome) -> (u64, u64) {
+        if fate == OpOutcome::Succeeds {
             *self.handles.entry(file).or_default() += 1;
         }
         (file, self.life)
     }
 
     /// Counts a closed handle.
-    pub(super) fn closed(&mut self, file: u64) {
+    pub(super) fn close_handle(&mut self, file: u64) {
         if let Some(handles) = self.handles.get_mut(&file) {
             *handles -= 1;
             if *handles == 0 {
@@ -189,15 +189,15 @@ impl State {
         }
     }
 
-    pub(super) fn named(&self, name: &str) -> io::Result<u64> {
+    pub(super) fn lookup(&self, name: &str) -> io::Result<u64> {
         self.names.get(name).copied().ok_or_else(|| io::ErrorKind::NotFound.into())
     }
 
-    pub(super) fn create(&mut self, name: &str, fate: Fate) -> io::Result<u64> {
+    pub(super) fn create(&mut self, name: &str, fate: OpOutcome) -> io::Result<u64> {
         if self.names.contains_key(name) {
             return Err(io::ErrorKind::AlreadyExists.into());
         }
-        if self.room() == 0 {
+        if self.free_bytes() == 0 {
             self.stats.space_refusals += 1;
             return Err(io::ErrorKind::StorageFull.into());
         }
@@ -206,15 +206,15 @@ impl State {
         Ok(file)
     }
 
-    pub(super) fn change_name(&mut self, change: NameChange, fate: Fate) {
-        if fate == Fate::Succeeds || self.below(2) == 0 {
+    pub(super) fn change_name(&mut self, change: NameChange, fate: OpOutcome) {
+        if fate == OpOutcome::Succeeds || self.random_below(2) == 0 {
             change.apply(&mut self.names);
             self.name_changes.push(change);
         }
     }
 
-    pub(super) fn sync_directory(&mut self, fate: Fate) {
-        if fate == Fate::Succeeds {
+    pub(super) fn sync_directory(&mut self, fate: OpOutcome) {
+        if fate == OpOutcome::Succeeds {
             for change in std::mem::take(&mut self.name_changes) {
                 change.apply(&mut self.durable_names);
             }
@@ -222,7 +222,7 @@ impl State {
             // As with data, the changes that were not written stay visible, but are no longer
             // unsynced.
             for change in std::mem::take(&mut self.name_changes) {
-                if self.below(2) == 0 {
+                if self.random_below(2) == 0 {
                     change.apply(&mut self.durable_names);
                 }
             }
@@ -239,7 +239,7 @@ impl NameChange {
         }
     }
 
-    pub(super) fn concerns(&self, of: &str) -> bool {
+    pub(super) fn affects_name(&self, of: &str) -> bool {
         match self {
             Self::Create { name, .. } | Self::Remove { name } => name == of,
             Self::Rename { from, to, .. } => from == of || to == of,
@@ -265,37 +265,37 @@ impl NameChange {
 /// Operations on data and space.
 impl State {
     /// The length of all files that have a name or are open.
-    pub(super) fn used(&self) -> u64 {
+    pub(super) fn used_bytes(&self) -> u64 {
         let named: BTreeSet<u64> = self.names.values().copied().collect();
         let counts = |file| named.contains(file) || self.handles.contains_key(file);
         let files = self.files.iter().filter(|(file, _)| counts(*file));
-        files.map(|(_, file)| file.bytes() as u64).sum()
+        files.map(|(_, file)| file.byte_len() as u64).sum()
     }
 
-    fn room(&self) -> u64 {
+    fn free_bytes(&self) -> u64 {
         match self.capacity {
             _ if self.full => 0,
             None => u64::MAX,
-            Some(capacity) => capacity.saturating_sub(self.used()),
+            Some(capacity) => capacity.saturating_sub(self.used_bytes()),
         }
     }
 
     pub(super) fn read(&mut self, file: u64, into: &mut [u8], offset: u64) -> io::Result<usize> {
         let mut into = into;
         if self.short_reads && into.len() > 1 {
-            let count = 1 + self.below(into.len());
+            let count = 1 + self.random_below(into.len());
             self.stats.short_reads += u64::from(count < into.len());
             into = &mut into[..count];
         }
         let offset = usize::try_from(offset).unwrap_or(usize::MAX);
         let Some(count) = self.file(file)?.read(into, offset) else {
-            return Err(self.unreadable());
+            return Err(self.unreadable_error());
         };
-        self.charge(self.latency.read.of_bytes(count));
+        self.add_cost(self.latency.read.transfer_ns(count));
         Ok(count)
     }
 
-    fn unreadable(&mut self) -> io::Error {
+    fn unreadable_error(&mut self) -> io::Error {
         self.stats.unreadable_hits += 1;
         Errno::IO.into()
     }
@@ -305,56 +305,57 @@ impl State {
         file: u64,
         bytes: &[u8],
         offset: u64,
-        fate: Fate,
+        fate: OpOutcome,
     ) -> io::Result<usize> {
         let offset = usize::try_from(offset).map_err(io::Error::other)?;
         let mut count = bytes.len();
         if offset.checked_add(count).is_none_or(|end| end > FILE_BYTES_MAX) {
             return Err(io::ErrorKind::FileTooLarge.into());
         }
-        if fate == Fate::Fails {
-            count = self.cut_short(offset, count);
+        if fate == OpOutcome::Fails {
+            count = self.short_write_len(offset, count);
         } else if self.short_writes {
             // Write at least one byte, because writing none would be an error.
-            count = match self.cut_short(offset, count) {
+            count = match self.short_write_len(offset, count) {
                 0 => count,
                 cut => cut,
             };
         }
-        count = self.find_room(file, offset, count)?;
-        if self.file(file)?.needs_unreadable(offset, count) {
-            return Err(self.unreadable());
+        count = self.writable_len(file, offset, count)?;
+        if self.file(file)?.write_hits_unreadable(offset, count) {
+            return Err(self.unreadable_error());
         }
-        self.stats.short_writes += u64::from(fate != Fate::Fails && count < bytes.len());
+        self.stats.short_writes += u64::from(fate != OpOutcome::Fails && count < bytes.len());
         self.file_mut(file)?.write(&bytes[..count], offset);
-        self.charge(self.latency.write.of_bytes(count));
-        if let Fate::Lies(fault) = fate {
-            self.lie(file, offset, count, fault)?;
+        self.add_cost(self.latency.write.transfer_ns(count));
+        if let OpOutcome::Lies(fault) = fate {
+            self.inject_silent_write_fault(file, offset, count, fault)?;
         }
         Ok(count)
     }
 
     /// The length of a short write of `count` bytes, possibly all: it ends at a sector boundary of
     /// the file. Systems copy into their cache in whole pages, so no sector is ever half written.
-    fn cut_short(&mut self, offset: usize, count: usize) -> usize {
+    fn short_write_len(&mut self, offset: usize, count: usize) -> usize {
         let sectors = (offset + count).div_ceil(SECTOR_BYTES) - offset / SECTOR_BYTES;
-        let end = (offset / SECTOR_BYTES + self.below(sectors + 1)) * SECTOR_BYTES;
+        let end = (offset / SECTOR_BYTES + self.random_below(sectors + 1)) * SECTOR_BYTES;
         end.clamp(offset, offset + count) - offset
     }
 
     /// The number of bytes of a write that find room. Writes that do not make the file longer
     /// always do, except on a copy-on-write disk.
-    fn find_room(&mut self, file: u64, offset: usize, count: usize) -> io::Result<usize> {
-        let bytes = self.file(file)?.bytes();
+    fn writable_len(&mut self, file: u64, offset: usize, count: usize) -> io::Result<usize> {
+        let bytes = self.file(file)?.byte_len();
         if count == 0 || offset + count <= bytes {
-            if count == 0 || !self.copies || self.room() > 0 {
+            if count == 0 || !self.copies || self.free_bytes() > 0 {
                 return Ok(count);
             }
             let half = count / SECTOR_BYTES / 2 * SECTOR_BYTES;
             self.stats.space_refusals += u64::from(half == 0);
             return if half == 0 { Err(io::ErrorKind::StorageFull.into()) } else { Ok(half) };
         }
-        let longest = usize::try_from(self.room()).unwrap_or(usize::MAX).saturating_add(bytes);
+        let longest =
+            usize::try_from(self.free_bytes()).unwrap_or(usize::MAX).saturating_add(bytes);
         if longest >= offset + count {
             return Ok(count);
         }
@@ -367,24 +368,30 @@ impl State {
     }
 
     /// Loses or misplaces a write that reports success.
-    fn lie(&mut self, file: u64, offset: usize, count: usize, fault: Fault) -> io::Result<()> {
+    fn inject_silent_write_fault(
+        &mut self,
+        file: u64,
+        offset: usize,
+        count: usize,
+        fault: Fault,
+    ) -> io::Result<()> {
         if count == 0 {
             return Ok(());
         }
         let mut sectors = offset / SECTOR_BYTES..(offset + count).div_ceil(SECTOR_BYTES);
         if fault != Fault::LostWrite {
-            let chosen = sectors.start + self.below(sectors.len());
+            let chosen = sectors.start + self.random_below(sectors.len());
             sectors = chosen..chosen + 1;
         }
         let target = match fault {
-            Fault::MisplacedInFile => self.other_sector(file, sectors.start)?,
-            Fault::MisplacedInOther => self.sector_of_another(file),
+            Fault::MisplacedInFile => self.random_other_sector(file, sectors.start)?,
+            Fault::MisplacedInOther => self.random_foreign_sector(file),
             _ => None,
         };
-        let content = self.file(file)?.sector(sectors.start).flatten();
-        self.file_mut(file)?.lose_quietly(sectors);
+        let content = self.file(file)?.cached_sector(sectors.start).flatten();
+        self.file_mut(file)?.drop_write_silently(sectors);
         if let Some((other, sector)) = target {
-            self.file_mut(other)?.receive(sector, content);
+            self.file_mut(other)?.apply_misdirected_write(sector, content);
             self.stats.misplaced_writes += 1;
         } else {
             self.stats.lost_writes += 1;
@@ -392,35 +399,35 @@ impl State {
         Ok(())
     }
 
-    fn other_sector(&mut self, file: u64, but: usize) -> io::Result<Option<(u64, usize)>> {
+    fn random_other_sector(&mut self, file: u64, but: usize) -> io::Result<Option<(u64, usize)>> {
         let sectors = self.file(file)?.durable_sectors();
         let others = sectors - usize::from(but < sectors);
         if others == 0 {
             return Ok(None);
         }
-        let chosen = self.below(others);
+        let chosen = self.random_below(others);
         Ok(Some((file, chosen + usize::from(chosen >= but))))
     }
 
-    fn sector_of_another(&mut self, file: u64) -> Option<(u64, usize)> {
+    fn random_foreign_sector(&mut self, file: u64) -> Option<(u64, usize)> {
         let named = self.names.values().filter(|other| **other != file);
         let sizes = named.map(|other| (*other, self.files[other].durable_sectors()));
         let others: Vec<(u64, usize)> = sizes.filter(|(_, sectors)| *sectors > 0).collect();
-        let (other, sectors) = *others.get(self.below(others.len()))?;
-        Some((other, self.below(sectors)))
+        let (other, sectors) = *others.get(self.random_below(others.len()))?;
+        Some((other, self.random_below(sectors)))
     }
 
-    pub(super) fn sync(&mut self, file: u64, fate: Fate) -> io::Result<()> {
+    pub(super) fn sync(&mut self, file: u64, fate: OpOutcome) -> io::Result<()> {
         let again = self.file(file)?.sync_failed;
         self.stats.syncs_after_failure += u64::from(again);
-        if fate == Fate::Succeeds {
+        if fate == OpOutcome::Succeeds {
             let sectors = self.file_mut(file)?.sync();
-            self.charge(self.latency.sync.of_bytes(sectors * SECTOR_BYTES));
+            self.add_cost(self.latency.sync.transfer_ns(sectors * SECTOR_BYTES));
         } else if !self.powerless {
-            let keep_in_eight = self.keep_in_eight();
+            let keep_in_eight = self.draw_survival_eighths();
             let mut random = self.next_random();
             self.file_mut(file)?.fail_sync(|| {
-                random = mix(random.wrapping_add(1));
+                random = splitmix64(random.wrapping_add(1));
                 random % 8 < keep_in_eight
             });
         }
@@ -428,7 +435,7 @@ impl State {
     }
 
     /// Draws how many eighths of the unsynced changes survive: none, few, half, most or all.
-    pub(super) fn keep_in_eight(&mut self) -> u64 {
-        [0, 1, 4, 7, 8][self.below(5)]
+    pub(super) fn draw_survival_eighths(&mut self) -> u64 {
+        [0, 1, 4, 7, 8][self.random_below(5)]
     }
 }

@@ -7,7 +7,7 @@ use super::{Disk, SimDisk};
 use crate::format::SECTOR_BYTES;
 
 /// Whether two disks share the memory of this file.
-fn share(disk: &SimDisk, other: &SimDisk, name: &str) -> bool {
+fn shares_memory(disk: &SimDisk, other: &SimDisk, name: &str) -> bool {
     let (state, others) = (disk.state(), other.state());
     let file = state.names[name];
     Arc::ptr_eq(&state.files[&file], &others.files[&file])
@@ -15,7 +15,7 @@ fn share(disk: &SimDisk, other: &SimDisk, name: &str) -> bool {
 
 /// Forks and power cuts take no memory for files without unsynced changes.
 #[test]
-fn what_does_not_change_is_shared() {
+fn forks_share_memory_of_unchanged_files() {
     let disk = SimDisk::new(1);
     for name in ["settled", "synced", "written"] {
         disk.put(name, vec![1; 2 * SECTOR_BYTES]);
@@ -28,19 +28,19 @@ fn what_does_not_change_is_shared() {
         }
     }
     let fork = disk.fork(1);
-    assert!(["settled", "synced", "written"].iter().all(|name| share(&disk, &fork, name)));
+    assert!(["settled", "synced", "written"].iter().all(|name| shares_memory(&disk, &fork, name)));
     fork.forget_cache();
     fork.crash();
     let cut = disk.after_power_cut(1, |_| true);
     for other in [fork, cut] {
-        assert!(share(&disk, &other, "settled") && share(&disk, &other, "synced"));
-        assert!(!share(&disk, &other, "written"));
+        assert!(shares_memory(&disk, &other, "settled") && shares_memory(&disk, &other, "synced"));
+        assert!(!shares_memory(&disk, &other, "written"));
     }
 }
 
 /// A file exists as long as it is open, or a power cut could restore its name.
 #[test]
-fn what_nothing_leads_to_any_more_is_forgotten() {
+fn unreachable_files_are_garbage_collected() {
     let disk = SimDisk::new(1);
     let held = || disk.state().files.len();
     let file = disk.create("file").unwrap();

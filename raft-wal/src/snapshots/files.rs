@@ -14,7 +14,7 @@ use crate::format::u32_at;
 
 /// Reads the header and footer of a snapshot file. Returns the snapshot and the salt, or the
 /// damage. Does not check the content.
-fn describe(
+fn read_metadata(
     file: &NamedFile,
     directory: u128,
 ) -> Result<Result<(Snapshot, u64), String>, DiskError> {
@@ -24,7 +24,7 @@ fn describe(
         Ok(salt) => salt,
         Err(what) => return Ok(Err(what.to_owned())),
     };
-    let bytes = file.bytes()?;
+    let bytes = file.byte_len()?;
     let snapshot = match read_footer(file, bytes, salt)? {
         Ok(snapshot) => snapshot,
         Err(what) => return Ok(Err(what.to_owned())),
@@ -36,12 +36,12 @@ fn describe(
 }
 
 /// Checks a whole snapshot file. Returns the snapshot, or the damage.
-pub(super) fn check(
+pub(super) fn verify_file(
     file: &NamedFile,
     directory: u128,
     pace: &mut dyn FnMut(u64) -> bool,
 ) -> Result<Result<Snapshot, String>, DiskError> {
-    let (snapshot, salt) = match describe(file, directory)? {
+    let (snapshot, salt) = match read_metadata(file, directory)? {
         Ok(described) => described,
         Err(what) => return Ok(Err(what)),
     };
@@ -50,7 +50,7 @@ pub(super) fn check(
     while content < snapshot.length {
         let length = (snapshot.length - content).min(CHUNK_BYTES as u64) as usize;
         let read = file.read_at(&mut chunk[..length + 4], chunk_offset(content))?;
-        let Some(bytes) = intact_chunk(&chunk[..read], salt, content, length) else {
+        let Some(bytes) = verify_chunk(&chunk[..read], salt, content, length) else {
             return Ok(Err(format!("its content at {content} does not match its checksum")));
         };
         digest.update(bytes);
@@ -66,7 +66,7 @@ pub(super) fn check(
 }
 
 /// The content of a chunk of this length, if its checksum matches.
-pub(super) fn intact_chunk(read: &[u8], salt: u64, content: u64, length: usize) -> Option<&[u8]> {
+pub(super) fn verify_chunk(read: &[u8], salt: u64, content: u64, length: usize) -> Option<&[u8]> {
     let (bytes, crc) = read.split_at_checked(length)?;
     (crc == chunk_crc(salt, content, bytes).to_le_bytes()).then_some(bytes)
 }
@@ -100,13 +100,13 @@ pub(crate) struct SnapshotFiles {
 
 /// A snapshot file with its content, or its damage.
 #[derive(Clone)]
-pub(crate) struct JudgedSnapshot {
+pub(crate) struct CheckedSnapshot {
     pub(crate) name: String,
     pub(crate) content: Result<Snapshot, String>,
 }
 
 impl SnapshotFiles {
-    pub(crate) fn among(names: &[String]) -> Self {
+    pub(crate) fn from_names(names: &[String]) -> Self {
         let position = |name: &str| {
             let (term, index) = name.strip_prefix(SNAPSHOT_PREFIX)?.split_once('-')?;
             let (term, index) = (term.parse().ok()?, index.parse().ok()?);
@@ -129,22 +129,22 @@ impl SnapshotFiles {
         &mut self,
         disk: &dyn Disk,
         directory: u128,
-    ) -> Result<Option<JudgedSnapshot>, DiskError> {
+    ) -> Result<Option<CheckedSnapshot>, DiskError> {
         let Some((_, name)) = self.names.pop() else { return Ok(None) };
         let file = NamedFile::open(disk, &name)?;
-        let content = check(&file, directory, &mut |_| true)?;
-        Ok(Some(JudgedSnapshot { name, content }))
+        let content = verify_file(&file, directory, &mut |_| true)?;
+        Ok(Some(CheckedSnapshot { name, content }))
     }
 
     /// Like [`Self::next`], but reads only the header and the footer.
-    pub(crate) fn next_described(
+    pub(crate) fn next_metadata(
         &mut self,
         disk: &dyn Disk,
         directory: u128,
-    ) -> Result<Option<JudgedSnapshot>, DiskError> {
+    ) -> Result<Option<CheckedSnapshot>, DiskError> {
         let Some((_, name)) = self.names.pop() else { return Ok(None) };
         let file = NamedFile::open(disk, &name)?;
-        let content = describe(&file, directory)?.map(|(snapshot, _salt)| snapshot);
-        Ok(Some(JudgedSnapshot { name, content }))
+        let content = read_metadata(&file, directory)?.map(|(snapshot, _salt)| snapshot);
+        Ok(Some(CheckedSnapshot { name, content }))
     }
 }

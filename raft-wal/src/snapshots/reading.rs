@@ -3,7 +3,7 @@
 use std::fmt;
 use std::io;
 
-use super::files::intact_chunk;
+use super::files::verify_chunk;
 use crate::disk::NamedFile;
 use crate::format::snapshot::{CHUNK_BYTES, chunk_offset};
 
@@ -19,14 +19,14 @@ pub struct SnapshotReader {
 }
 
 impl SnapshotReader {
-    fn load(&mut self, start: u64) -> io::Result<&[u8]> {
+    fn load_chunk(&mut self, start: u64) -> io::Result<&[u8]> {
         if self.chunk.as_ref().is_none_or(|(at, _)| *at != start) {
             // At most a chunk, so it fits.
             let length = (self.length - start).min(CHUNK_BYTES as u64) as usize;
             let mut bytes = vec![0; length + 4];
             let read = self.file.read_at(&mut bytes, chunk_offset(start));
             let read = read.map_err(io::Error::other)?;
-            if intact_chunk(&bytes[..read], self.salt, start, length).is_none() {
+            if verify_chunk(&bytes[..read], self.salt, start, length).is_none() {
                 let what = format!("{} is damaged at {start} of its content", self.file.name);
                 return Err(io::Error::new(io::ErrorKind::InvalidData, what));
             }
@@ -44,7 +44,7 @@ impl io::Read for SnapshotReader {
         }
         let start = self.at - self.at % CHUNK_BYTES as u64;
         let within = (self.at - start) as usize;
-        let chunk = self.load(start)?;
+        let chunk = self.load_chunk(start)?;
         let count = into.len().min(chunk.len() - within);
         into[..count].copy_from_slice(&chunk[within..within + count]);
         self.at += count as u64;

@@ -6,7 +6,7 @@ use raft_core::{LogBase, Snapshot};
 use xxhash_rust::xxh3::{Xxh3, xxh3_128};
 
 use super::SnapshotStore;
-use crate::disk::{Disk, NamedFile, discard, random};
+use crate::disk::{Disk, NamedFile, random, remove_best_effort};
 use crate::error::{DiskError, WalError};
 use crate::format::snapshot::{
     CHUNK_BYTES, chunk_crc, chunk_offset, encode_footer, encode_header, footer_offset,
@@ -17,7 +17,7 @@ use crate::format::snapshot::{
 const SYNC_BYTES: usize = 1 << 20;
 
 /// A snapshot file that is being written.
-pub(super) struct GrowingFile {
+pub(super) struct TempSnapshotFile {
     pub(super) file: NamedFile,
     salt: u64,
     /// The beginning of the next chunk.
@@ -29,7 +29,7 @@ pub(super) struct GrowingFile {
     unsynced: usize,
 }
 
-impl GrowingFile {
+impl TempSnapshotFile {
     pub(super) fn create(
         disk: &dyn Disk,
         directory: u128,
@@ -42,7 +42,7 @@ impl GrowingFile {
         match growing.file.write(&encode_header(salt, directory), 0) {
             Ok(()) => Ok(growing),
             Err(error) => {
-                discard(disk, &growing.file.name);
+                remove_best_effort(disk, &growing.file.name);
                 Err(error)
             }
         }
@@ -101,7 +101,7 @@ pub struct SnapshotWriter {
     pub(super) store: SnapshotStore,
     pub(super) base: LogBase,
     /// `None` once the snapshot is finished or has failed.
-    pub(super) file: Option<GrowingFile>,
+    pub(super) file: Option<TempSnapshotFile>,
 }
 
 impl SnapshotWriter {
@@ -112,8 +112,8 @@ impl SnapshotWriter {
     pub fn write(&mut self, bytes: &[u8]) -> Result<(), WalError> {
         let Some(file) = &mut self.file else { return Err(WalError::Poisoned) };
         file.write(bytes).map_err(|error| {
-            self.give_up();
-            self.store.explain(WalError::of_new_file(error))
+            self.abort();
+            self.store.diagnose_error(WalError::from_allocation(error))
         })
     }
 
@@ -133,25 +133,25 @@ impl SnapshotWriter {
     pub fn finish(mut self) -> Result<Snapshot, WalError> {
         let Some(growing) = self.file.take() else { return Err(WalError::Poisoned) };
         let name = growing.file.name.clone();
-        let finished = growing.finish(self.base.clone()).map_err(WalError::of_new_file);
+        let finished = growing.finish(self.base.clone()).map_err(WalError::from_allocation);
         let kept = finished.and_then(|(mut file, snapshot)| {
-            self.store.keep(&mut self.store.state(), &mut file, snapshot.clone())?;
+            self.store.commit_file(&mut self.store.state(), &mut file, snapshot.clone())?;
             Ok(snapshot)
         });
-        let kept = kept.map_err(|error| self.store.explain(error));
-        kept.inspect_err(|_| discard(self.store.disk(), &name))
+        let kept = kept.map_err(|error| self.store.diagnose_error(error));
+        kept.inspect_err(|_| remove_best_effort(self.store.disk(), &name))
     }
 
-    fn give_up(&mut self) {
+    fn abort(&mut self) {
         if let Some(growing) = self.file.take() {
-            discard(self.store.disk(), &growing.file.name);
+            remove_best_effort(self.store.disk(), &growing.file.name);
         }
     }
 }
 
 impl Drop for SnapshotWriter {
     fn drop(&mut self) {
-        self.give_up();
+        self.abort();
     }
 }
 

@@ -9,13 +9,13 @@ use raft_core::{HardState, LogIndex, Membership, NodeId, Payload, Term, Timestam
 use super::*;
 use crate::sim::{Fault, FaultRule, Operation, SimDisk};
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 fn config() -> WalConfig {
     let node = NodeId::new(1).unwrap();
     WalConfig {
         segment_bytes: crate::SEGMENT_BYTES_MIN,
-        mark_after: 100 * PATIENCE,
+        mark_after: 100 * TIMEOUT,
         scrub_interval: Duration::ZERO,
         ..WalConfig::new("simulated", "tests", node, Membership::new([node]).unwrap())
     }
@@ -36,16 +36,19 @@ fn vote(term: u64) -> Write {
 }
 
 /// A log on a full disk, which does not check by itself whether there is room again.
-fn full(disk: &SimDisk) -> (Wal, Receiver<Completion>) {
-    full_with(disk, || {})
+fn open_on_full_disk(disk: &SimDisk) -> (Wal, Receiver<Completion>) {
+    open_full_with_hook(disk, || {})
 }
 
 /// The same, but after each completion the writer first calls `behind`.
-fn full_with(disk: &SimDisk, behind: impl Fn() + Send + 'static) -> (Wal, Receiver<Completion>) {
+fn open_full_with_hook(
+    disk: &SimDisk,
+    behind: impl Fn() + Send + 'static,
+) -> (Wal, Receiver<Completion>) {
     let (tell, completions) = channel();
     let OpenedLog { log, .. } = Log::open(Arc::new(disk.for_this_life()), &config()).unwrap();
     let mut timers = Timers::new(&config(), Instant::now());
-    timers.space_retry = 100 * PATIENCE;
+    timers.space_retry = 100 * TIMEOUT;
     disk.set_capacity(Some(disk.used_bytes()));
     let tell = move |completion| {
         drop(tell.send(completion));
@@ -55,7 +58,7 @@ fn full_with(disk: &SimDisk, behind: impl Fn() + Send + 'static) -> (Wal, Receiv
 }
 
 fn wait_until(what: &str, is_so: impl Fn() -> bool) {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     while !is_so() {
         assert!(Instant::now() < deadline, "waited for ever: {what}");
         thread::yield_now();
@@ -63,7 +66,7 @@ fn wait_until(what: &str, is_so: impl Fn() -> bool) {
 }
 
 /// Submits entries until one waits, and returns the number of the last.
-fn fill(wal: &Wal, completions: &Receiver<Completion>) -> u64 {
+fn submit_until_blocked(wal: &Wal, completions: &Receiver<Completion>) -> u64 {
     for index in 1.. {
         let before = wal.stats().waits_for_space;
         wal.submit(entry(index));
@@ -74,7 +77,7 @@ fn fill(wal: &Wal, completions: &Receiver<Completion>) -> u64 {
         if !is_written() {
             return index;
         }
-        let completion = completions.recv_timeout(PATIENCE).unwrap();
+        let completion = completions.recv_timeout(TIMEOUT).unwrap();
         assert!(matches!(completion, Completion::Durable(_)), "{completion:?}");
     }
     unreachable!("the disk is full")
@@ -83,21 +86,21 @@ fn fill(wal: &Wal, completions: &Receiver<Completion>) -> u64 {
 /// Closing a log that waits for room ends it at once, because the waiting writes were never
 /// acknowledged. Until then it asks for room only when there is a reason to.
 #[test]
-fn a_log_that_waits_for_room_wakes_up_to_be_closed() {
+fn close_wakes_writer_waiting_for_space() {
     let disk = SimDisk::new(1);
-    let (wal, completions) = full(&disk);
+    let (wal, completions) = open_on_full_disk(&disk);
     // A request for room creates a file, or tries to. The slow operations count these requests.
     let slow = Fault::Slow(Duration::from_nanos(1));
     disk.add_fault(FaultRule::new(slow).on(&[Operation::Create]).always());
-    fill(&wal, &completions);
+    submit_until_blocked(&wal, &completions);
     assert_eq!(wal.space(), Space::Low);
     let quiet = completions.recv_timeout(Duration::from_millis(20));
     assert!(quiet.is_err(), "{quiet:?}");
     let (done, closed) = channel();
     thread::spawn(move || done.send(wal.close()));
-    let outcome = closed.recv_timeout(PATIENCE).expect("it is woken up");
+    let outcome = closed.recv_timeout(TIMEOUT).expect("it is woken up");
     assert!(matches!(outcome, Err(WalError::Poisoned)), "{outcome:?}");
-    let told = completions.recv_timeout(PATIENCE).unwrap();
+    let told = completions.recv_timeout(TIMEOUT).unwrap();
     assert!(matches!(told, Completion::Failed(WalError::NoSpace { .. })), "{told:?}");
     // One request for the next segment, one for the write, and possibly one more after the first
     // has failed.
@@ -107,13 +110,13 @@ fn a_log_that_waits_for_room_wakes_up_to_be_closed() {
 
 /// A vote that fits into the segment does not prove that there is room for another segment.
 #[test]
-fn a_disk_stays_full_until_there_is_room_for_a_segment() {
+fn space_stays_low_until_segment_fits() {
     let disk = SimDisk::new(1);
     let gate = Arc::new(Mutex::new(()));
     let pass = Arc::clone(&gate);
-    let (wal, completions) = full_with(&disk, move || drop(lock(&pass)));
+    let (wal, completions) = open_full_with_hook(&disk, move || drop(lock(&pass)));
     let hear = || {
-        let completion = completions.recv_timeout(PATIENCE).unwrap();
+        let completion = completions.recv_timeout(TIMEOUT).unwrap();
         assert!(matches!(completion, Completion::Durable(_)), "{completion:?}");
     };
     // Write until the next segment should be prepared, and cannot be.
@@ -143,9 +146,9 @@ fn a_disk_stays_full_until_there_is_room_for_a_segment() {
 /// A caller that submits only as much as there is room for would wait for a segment that never
 /// comes.
 #[test]
-fn a_segment_that_cannot_be_prepared_for_another_reason_ends_the_log() {
+fn preallocation_io_error_fails_wal() {
     let disk = SimDisk::new(1);
-    let (wal, completions) = full(&disk);
+    let (wal, completions) = open_on_full_disk(&disk);
     disk.set_capacity(None);
     disk.add_fault(FaultRule::new(Fault::Error).on(&[Operation::Create]).files("spare-"));
     wal.submit(entry(1));
@@ -158,16 +161,16 @@ fn a_segment_that_cannot_be_prepared_for_another_reason_ends_the_log() {
 
 /// Otherwise a caller would take names as erased that are still on the disk.
 #[test]
-fn who_has_the_log_rewritten_is_told_whether_there_was_room() {
+fn rewrite_callback_reports_no_space_and_rejection() {
     let disk = SimDisk::new(1);
-    let (wal, completions) = full(&disk);
+    let (wal, completions) = open_on_full_disk(&disk);
     wal.submit(entry(1));
-    let completion = completions.recv_timeout(PATIENCE).unwrap();
+    let completion = completions.recv_timeout(TIMEOUT).unwrap();
     assert!(matches!(completion, Completion::Durable(_)), "{completion:?}");
     let rewrite = |index| {
         let (tell, told) = channel();
         wal.rewrite_then(entry(index).entries().to_vec(), move |done| drop(tell.send(done)));
-        told.recv_timeout(PATIENCE).unwrap()
+        told.recv_timeout(TIMEOUT).unwrap()
     };
     let done = rewrite(1);
     assert!(matches!(done, Err(WalError::NoSpace { .. })), "{done:?}");
@@ -179,7 +182,7 @@ fn who_has_the_log_rewritten_is_told_whether_there_was_room() {
 }
 
 #[test]
-fn a_sync_of_more_than_a_second_is_slow() {
+fn sync_over_one_second_is_slow() {
     assert!(!writer::is_slow(Duration::from_secs(1)));
     assert!(writer::is_slow(Duration::from_millis(1001)));
 }

@@ -27,34 +27,34 @@ impl Timers {
         let mut timers =
             Self { mark_after, scrub_interval, space_retry, mark, scrub, space, files };
         if !scrub_interval.is_zero() {
-            timers.scrub_later(now);
+            timers.schedule_scrub(now);
         }
         timers
     }
 
     /// The earliest timer.
-    pub(super) fn next(&self) -> Option<Instant> {
+    pub(super) fn next_deadline(&self) -> Option<Instant> {
         [self.mark, self.scrub, self.space, self.files].into_iter().flatten().min()
     }
 
-    pub(super) fn mark_later(&mut self, now: Instant) {
+    pub(super) fn schedule_sync_marker(&mut self, now: Instant) {
         self.mark = Some(now + self.mark_after);
     }
 
-    pub(super) fn scrub_later(&mut self, now: Instant) {
+    pub(super) fn schedule_scrub(&mut self, now: Instant) {
         self.scrub = Some(now + self.scrub_interval);
     }
 
-    pub(super) fn check_files_later(&mut self, now: Instant) {
+    pub(super) fn schedule_file_check(&mut self, now: Instant) {
         self.files = Some(now + FILES_INTERVAL);
     }
 
-    pub(super) fn ask_for_room_later(&mut self, now: Instant) {
+    pub(super) fn schedule_space_retry(&mut self, now: Instant) {
         self.space = Some(now + self.space_retry);
     }
 
     /// Whether the log may preallocate: the last attempt succeeded, or enough time has passed.
-    pub(super) fn may_ask_for_room(&self, now: Instant) -> bool {
+    pub(super) fn may_preallocate(&self, now: Instant) -> bool {
         self.space.is_none_or(|at| at <= now)
     }
 }
@@ -85,30 +85,30 @@ mod tests {
     }
 
     #[test]
-    fn everything_comes_in_its_time_and_once() {
+    fn timers_fire_once_at_deadline() {
         let now = Instant::now();
         let mut timers = timers(20 * MILLISECOND, now);
-        assert_eq!(timers.next(), Some(now + 20 * MILLISECOND));
-        timers.mark_later(now);
-        assert_eq!(timers.next(), Some(now + 10 * MILLISECOND));
+        assert_eq!(timers.next_deadline(), Some(now + 20 * MILLISECOND));
+        timers.schedule_sync_marker(now);
+        assert_eq!(timers.next_deadline(), Some(now + 10 * MILLISECOND));
         assert!(!take_due(&mut timers.mark, now + 9 * MILLISECOND));
         assert!(take_due(&mut timers.mark, now + 10 * MILLISECOND));
         assert!(!take_due(&mut timers.mark, now + 10 * MILLISECOND));
         assert!(take_due(&mut timers.scrub, now + 21 * MILLISECOND));
-        assert_eq!(timers.next(), None);
-        timers.scrub_later(now + 21 * MILLISECOND);
-        assert_eq!(timers.next(), Some(now + 41 * MILLISECOND));
+        assert_eq!(timers.next_deadline(), None);
+        timers.schedule_scrub(now + 21 * MILLISECOND);
+        assert_eq!(timers.next_deadline(), Some(now + 41 * MILLISECOND));
     }
 
     #[test]
-    fn a_full_disk_is_not_asked_all_the_time() {
+    fn preallocation_backs_off_on_full_disk() {
         let now = Instant::now();
         let mut timers = timers(Duration::ZERO, now);
-        assert_eq!(timers.next(), None, "zero is never");
-        assert!(timers.may_ask_for_room(now));
-        timers.ask_for_room_later(now);
-        assert_eq!(timers.next(), Some(now + 500 * MILLISECOND));
-        assert!(!timers.may_ask_for_room(now + 499 * MILLISECOND));
-        assert!(timers.may_ask_for_room(now + 500 * MILLISECOND));
+        assert_eq!(timers.next_deadline(), None, "zero is never");
+        assert!(timers.may_preallocate(now));
+        timers.schedule_space_retry(now);
+        assert_eq!(timers.next_deadline(), Some(now + 500 * MILLISECOND));
+        assert!(!timers.may_preallocate(now + 499 * MILLISECOND));
+        assert!(timers.may_preallocate(now + 500 * MILLISECOND));
     }
 }

@@ -11,11 +11,11 @@ use raft_env::now;
 
 use super::timers::{Timers, take_due};
 use super::{Completion, Job, OnCompletion, OnRewritten, Queue, Shared, lock};
+use crate::background::{BackgroundResult, BackgroundThreads};
 use crate::config::WalConfig;
-use crate::error::{WalError, unless_full};
+use crate::error::{WalError, ignore_no_space};
 use crate::format::batch::batch_bytes;
-use crate::helpers::{Finding, Helpers};
-use crate::identity::Stored;
+use crate::identity::StoredIdentity;
 use crate::log::{Log, Repair};
 use crate::meters::Meters;
 
@@ -26,7 +26,7 @@ struct Failed;
 pub(super) struct Writer {
     shared: Arc<Shared>,
     log: Log,
-    helpers: Helpers,
+    helpers: BackgroundThreads,
     timers: Timers,
     meters: Meters,
     batch_bytes: u64,
@@ -43,7 +43,7 @@ enum Work {
     Rewrite(Vec<Entry>, OnRewritten),
     MarkJoined,
     /// Results of the background threads, or a timer.
-    Chores,
+    Maintenance,
     /// The queue is closed and empty.
     End,
 }
@@ -52,7 +52,7 @@ impl Writer {
     pub(super) fn new(
         shared: &Arc<Shared>,
         log: Log,
-        helpers: Helpers,
+        helpers: BackgroundThreads,
         timers: Timers,
         config: &WalConfig,
         on_completion: OnCompletion,
@@ -71,7 +71,7 @@ impl Writer {
     }
 
     /// Runs the thread until the queue is closed and empty, or the log fails.
-    pub(super) fn live(mut self) -> Result<(), WalError> {
+    pub(super) fn run_thread(mut self) -> Result<(), WalError> {
         // A panic is a bug, but the waiting callers must still learn of it.
         let outcome = catch_unwind(AssertUnwindSafe(|| self.run()));
         let outcome = outcome.unwrap_or_else(|_| {
@@ -82,24 +82,26 @@ impl Writer {
         match outcome {
             // All writes are durable. Only a sync marker may still lack space, and it only helps a
             // later start.
-            Ok(()) => unless_full(self.log.close()),
+            Ok(()) => ignore_no_space(self.log.close()),
             Err(Failed) => Err(WalError::Poisoned),
         }
     }
 
     fn run(&mut self) -> Result<(), Failed> {
-        self.timers.check_files_later(now());
+        self.timers.schedule_file_check(now());
         loop {
             let done = match self.next_work() {
-                Work::Writes(mut batch) => self.write_when_there_is_room(&mut batch),
+                Work::Writes(mut batch) => self.write_retrying_on_full(&mut batch),
                 Work::Compact(base) => self.compact(&base),
                 Work::Rewrite(entries, then) => self.rewrite(&entries).map(then),
-                Work::MarkJoined => Stored::mark_joined(self.log.disk()).map_err(WalError::from),
-                Work::Chores => Ok(()),
+                Work::MarkJoined => {
+                    StoredIdentity::mark_joined(self.log.disk()).map_err(WalError::from)
+                }
+                Work::Maintenance => Ok(()),
                 Work::End => return Ok(()),
             };
-            if let Err(error) = done.and_then(|()| self.do_chores()) {
-                self.fail(error.or_missing(|| self.log.check_files()));
+            if let Err(error) = done.and_then(|()| self.run_maintenance()) {
+                self.fail(error.or_missing_file(|| self.log.check_files_present()));
                 return Err(Failed);
             }
         }
@@ -118,13 +120,13 @@ impl Writer {
     /// Waits for work. Group commit: takes queued writes together, so that they share the next
     /// sync.
     fn next_work(&self) -> Work {
-        let timeout = self.timers.next().map(|at| at.saturating_duration_since(now()));
+        let timeout = self.timers.next_deadline().map(|at| at.saturating_duration_since(now()));
         let ready =
             |queue: &Queue| queue.closed || !queue.jobs.is_empty() || !queue.findings.is_empty();
         let mut queue = self.shared.wait(timeout, ready);
         let (mut batch, mut bytes, mut records) = (Vec::new(), 0, 0);
         while let Some(Job::Write(write)) = queue.jobs.front() {
-            bytes += Log::write_bytes(write);
+            bytes += Log::record_bytes_of(write);
             // Besides the entries, a write may have a vote, a truncation and a snapshot.
             records += write.entries().len() + 3;
             let full = bytes > self.batch_bytes
@@ -147,22 +149,22 @@ impl Writer {
             Some(Job::Rewrite(entries, then)) => Work::Rewrite(entries, then),
             Some(Job::MarkJoined) => Work::MarkJoined,
             None if queue.closed => Work::End,
-            None => Work::Chores,
+            None => Work::Maintenance,
         }
     }
 
     /// Writes a batch. On a full disk, the first bulk write and all after it wait for space.
-    fn write_when_there_is_room(&mut self, batch: &mut Vec<Write>) -> Result<(), WalError> {
+    fn write_retrying_on_full(&mut self, batch: &mut Vec<Write>) -> Result<(), WalError> {
         let mut waits = false;
-        while let Err(error) = self.write_what_fits(batch) {
-            self.wait_for_room(error, &mut waits, batch)?;
+        while let Err(error) = self.write_fitting_prefix(batch) {
+            self.wait_for_space(error, &mut waits, batch)?;
         }
         Ok(())
     }
 
     /// Waits a while if the error is only a full disk. A compaction, which frees space, overtakes
     /// these writes.
-    fn wait_for_room(
+    fn wait_for_space(
         &mut self,
         error: WalError,
         waits: &mut bool,
@@ -172,24 +174,24 @@ impl Writer {
             return Err(error);
         }
         lock(&self.shared.stats).waits_for_space += u64::from(!std::mem::replace(waits, true));
-        self.space_is_low(&error);
+        self.set_space_low(&error);
         let event = |queue: &Queue| queue.closed || !queue.findings.is_empty();
         let mut queue = self.shared.wait(Some(self.timers.space_retry), event);
         if queue.closed {
             return Err(error);
         }
-        let compaction = queue.compaction_behind(batch);
+        let compaction = queue.take_compaction_early(batch);
         drop(queue);
         if let Some(base) = compaction {
             self.compact(&base)?;
         }
         self.check_files_if_due()?;
-        self.take_findings()
+        self.take_background_results()
     }
 
     fn compact(&mut self, base: &LogBase) -> Result<(), WalError> {
         // It removes files by name, which must not hit a directory that has replaced this one.
-        self.log.check_segment()?;
+        self.log.check_segment_present()?;
         self.log.compact(base)
     }
 
@@ -198,14 +200,14 @@ impl Writer {
         if !take_due(&mut self.timers.files, now) {
             return Ok(());
         }
-        self.timers.check_files_later(now);
-        self.log.check_files()
+        self.timers.schedule_file_check(now);
+        self.log.check_files_present()
     }
 
     /// Writes the batch, or on a full disk the part before the first bulk write. Removes from it
     /// what was written.
-    fn write_what_fits(&mut self, batch: &mut Vec<Write>) -> Result<(), WalError> {
-        let error = match self.write(batch) {
+    fn write_fitting_prefix(&mut self, batch: &mut Vec<Write>) -> Result<(), WalError> {
+        let error = match self.commit_batch(batch) {
             Err(error) if error.is_no_space() => error,
             done => return done,
         };
@@ -214,36 +216,36 @@ impl Writer {
             return Err(error);
         }
         let mut rest = batch.split_off(modest);
-        let outcome = self.write(batch);
+        let outcome = self.commit_batch(batch);
         batch.append(&mut rest);
         outcome?;
-        self.write(batch)
+        self.commit_batch(batch)
     }
 
     /// Makes the batch durable, and only then acknowledges it, always as a whole.
-    fn write(&mut self, batch: &mut Vec<Write>) -> Result<(), WalError> {
+    fn commit_batch(&mut self, batch: &mut Vec<Write>) -> Result<(), WalError> {
         let mut started = now();
         let segment = self.log.segment_id();
         // A roll must not add a file to a directory that has replaced this one.
-        self.log.check_segment()?;
+        self.log.check_segment_present()?;
         self.log.append(batch)?;
         let mut waited = false;
         while let Err(error) = self.log.sync() {
-            self.wait_for_room(error, &mut waited, batch)?;
+            self.wait_for_space(error, &mut waited, batch)?;
             started = now(); // Waiting for room does not make the disk slow.
         }
         let took = now() - started;
         // A sync of a deleted file succeeds too. A new segment depends on the one before it.
         let has_rolled = self.log.segment_id() != segment;
-        if has_rolled { self.log.check_files() } else { self.log.check_segment() }?;
-        if has_rolled || waited && !self.log.lacks_spare() {
-            self.space_is_ample();
+        if has_rolled { self.log.check_files_present() } else { self.log.check_segment_present() }?;
+        if has_rolled || waited && !self.log.preallocation_failed() {
+            self.clear_space_low();
         }
-        self.timers.mark_later(now());
-        self.tell_room();
-        let room = batch.iter().map(|write| batch_bytes(Log::write_bytes(write))).sum();
+        self.timers.schedule_sync_marker(now());
+        self.publish_free_bytes();
+        let room = batch.iter().map(|write| batch_bytes(Log::record_bytes_of(write))).sum();
         self.shared.backlog.fetch_sub(room, Ordering::AcqRel);
-        let bytes: u64 = batch.iter().map(Log::write_bytes).sum();
+        let bytes: u64 = batch.iter().map(Log::record_bytes_of).sum();
         let mut stats = lock(&self.shared.stats);
         stats.batches += 1;
         stats.writes += batch.len() as u64;
@@ -254,7 +256,7 @@ impl Writer {
         stats.longest_sync = stats.longest_sync.max(took);
         stats.total_sync += took;
         drop(stats);
-        self.meters.synced(took, entries);
+        self.meters.record_sync(took, entries);
         if is_slow(took) {
             tracing::warn!(?took, "the log's disk is slow");
         }
@@ -264,14 +266,14 @@ impl Writer {
         Ok(())
     }
 
-    fn tell_room(&self) {
-        self.shared.room.store(self.log.room_bytes(), Ordering::Release);
+    fn publish_free_bytes(&self) {
+        self.shared.room.store(self.log.free_bytes(), Ordering::Release);
     }
 
     /// Writes these entries again. The outer error ends the log; after the inner one, it goes on as
     /// it was.
     fn rewrite(&mut self, entries: &[Entry]) -> Result<Result<(), WalError>, WalError> {
-        self.log.check_segment()?; // As for a compaction.
+        self.log.check_segment_present()?; // As for a compaction.
         let damaged = std::mem::take(&mut self.damaged);
         match self.log.rewrite(entries) {
             Err(error @ (WalError::NoSpace { .. } | WalError::Refused { .. })) => {
@@ -287,7 +289,7 @@ impl Writer {
             done => {
                 done?;
                 lock(&self.shared.stats).repairs += 1;
-                self.meters.repaired();
+                self.meters.record_repair();
                 tracing::info!("a damaged segment was rewritten");
                 Ok(Ok(()))
             }
@@ -296,54 +298,54 @@ impl Writer {
 
     /// Does the work that is due besides the jobs: file checks, sync markers, scrubs, and requests
     /// to preallocate.
-    fn do_chores(&mut self) -> Result<(), WalError> {
+    fn run_maintenance(&mut self) -> Result<(), WalError> {
         self.check_files_if_due()?;
-        self.take_findings()?;
+        self.take_background_results()?;
         let now = raft_env::now();
         // On a full disk the remaining room is for votes.
         if take_due(&mut self.timers.mark, now) && !self.shared.space_low.load(Ordering::Relaxed) {
-            unless_full(self.log.mark())?;
+            ignore_no_space(self.log.mark())?;
         }
         if take_due(&mut self.timers.scrub, now) {
             // The scrub sets the timer again when it is done. If there is nothing to check, try
             // again later.
-            self.timers.scrub_later(now);
-            if self.log.next_scrub().is_some_and(|job| self.helpers.scrub(job)) {
+            self.timers.schedule_scrub(now);
+            if self.log.next_scrub().is_some_and(|job| self.helpers.start_scrub(job)) {
                 self.timers.scrub = None;
             }
         }
-        if self.timers.may_ask_for_room(now)
+        if self.timers.may_preallocate(now)
             && let Some(job) = self.log.spare_wanted()
         {
             self.timers.space = None;
-            self.helpers.prepare(job);
+            self.helpers.start_preallocation(job);
         }
-        self.tell_room();
+        self.publish_free_bytes();
         Ok(())
     }
 
-    fn take_findings(&mut self) -> Result<(), WalError> {
+    fn take_background_results(&mut self) -> Result<(), WalError> {
         let findings = std::mem::take(&mut self.shared.queue().findings);
         for finding in findings {
             match finding {
-                Finding::Spare(Ok(spare)) => {
+                BackgroundResult::Spare(Ok(spare)) => {
                     self.log.offer_spare(spare);
-                    self.space_is_ample();
+                    self.clear_space_low();
                 }
-                Finding::Spare(Err(error)) if error.is_no_space() => {
+                BackgroundResult::Spare(Err(error)) if error.is_no_space() => {
                     self.log.spare_failed();
-                    self.timers.ask_for_room_later(now());
-                    self.space_is_low(&error);
+                    self.timers.schedule_space_retry(now());
+                    self.set_space_low(&error);
                 }
                 // A caller that applies backpressure by free space would otherwise wait forever.
-                Finding::Spare(Err(error)) => return Err(error),
-                Finding::Scrubbed(scrubbed) => {
-                    self.timers.scrub_later(now());
+                BackgroundResult::Spare(Err(error)) => return Err(error),
+                BackgroundResult::Scrubbed(scrubbed) => {
+                    self.timers.schedule_scrub(now());
                     let mut stats = lock(&self.shared.stats);
                     stats.scrubbed_bytes += scrubbed.bytes();
                     stats.damages += u64::from(scrubbed.damage().is_some());
                     drop(stats);
-                    self.meters.scrubbed(scrubbed.bytes(), scrubbed.damage().is_some());
+                    self.meters.record_scrub(scrubbed.bytes(), scrubbed.damage().is_some());
                     let repair = self.log.scrubbed(&scrubbed)?;
                     if repair != Repair::None {
                         self.damaged = true;
@@ -355,17 +357,17 @@ impl Writer {
         Ok(())
     }
 
-    fn space_is_low(&self, error: &WalError) {
+    fn set_space_low(&self, error: &WalError) {
         if !self.shared.space_low.swap(true, Ordering::Relaxed) {
-            self.meters.space(true);
+            self.meters.set_space_low(true);
             tracing::error!(%error, "the disk is full: entries wait for room");
         }
     }
 
-    fn space_is_ample(&mut self) {
+    fn clear_space_low(&mut self) {
         self.timers.space = None;
         if self.shared.space_low.swap(false, Ordering::Relaxed) {
-            self.meters.space(false);
+            self.meters.set_space_low(false);
             tracing::info!("there is room on the disk again");
         }
     }

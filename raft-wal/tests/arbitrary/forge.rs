@@ -16,28 +16,28 @@ const SEAL: u8 = 6;
 
 /// A part of a file, with fields that must have a wrong value.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Piece {
+pub(crate) struct Forgeable {
     pub(crate) bytes: Vec<u8>,
     lies: Vec<(usize, Vec<u8>)>,
 }
 
-impl Piece {
-    pub(crate) fn of(bytes: &[u8]) -> Self {
+impl Forgeable {
+    pub(crate) fn from_bytes(bytes: &[u8]) -> Self {
         Self { bytes: bytes.to_vec(), lies: Vec::new() }
     }
 
     /// Forces these bytes at `at`, whatever the right value is.
-    pub(crate) fn lie(&mut self, at: usize, bytes: &[u8]) {
+    pub(crate) fn override_at(&mut self, at: usize, bytes: &[u8]) {
         self.lies.push((at, bytes.to_vec()));
     }
 
     /// The bytes with the forced fields.
-    pub(crate) fn lied(&self) -> Vec<u8> {
-        self.told(|_| {})
+    pub(crate) fn overridden_bytes(&self) -> Vec<u8> {
+        self.render(|_| {})
     }
 
     /// The bytes after `set` has computed the dependent fields, with the forced fields.
-    fn told(&self, set: impl FnOnce(&mut [u8])) -> Vec<u8> {
+    fn render(&self, set: impl FnOnce(&mut [u8])) -> Vec<u8> {
         let mut bytes = self.bytes.clone();
         set(&mut bytes);
         for (at, lie) in &self.lies {
@@ -51,19 +51,19 @@ impl Piece {
 
 /// The file `IDENTITY`.
 pub(crate) struct Identity {
-    pub(crate) copies: [Piece; 2],
+    pub(crate) copies: [Forgeable; 2],
 }
 
 impl Identity {
     pub(crate) fn parse(bytes: &[u8]) -> Option<Self> {
         let copies = [bytes.get(..BLOCK)?, bytes.get(BLOCK..2 * BLOCK)?];
-        Some(Self { copies: copies.map(Piece::of) })
+        Some(Self { copies: copies.map(Forgeable::from_bytes) })
     }
 
     pub(crate) fn encode(&self) -> Vec<u8> {
-        let copy = |piece: &Piece| {
-            let mut bytes = piece.told(|_| {});
-            put_crc_around(&mut bytes);
+        let copy = |piece: &Forgeable| {
+            let mut bytes = piece.render(|_| {});
+            set_checksum(&mut bytes);
             bytes
         };
         self.copies.iter().flat_map(copy).collect()
@@ -74,7 +74,7 @@ impl Identity {
 #[derive(Clone)]
 pub(crate) struct Segment {
     /// One copy of the header, with the membership unscrambled.
-    pub(crate) header: Piece,
+    pub(crate) header: Forgeable,
     pub(crate) batches: Vec<Batch>,
     /// The minimum length of the file.
     bytes: usize,
@@ -83,15 +83,15 @@ pub(crate) struct Segment {
 /// A batch of a segment.
 #[derive(Clone)]
 pub(crate) struct Batch {
-    pub(crate) header: Piece,
+    pub(crate) header: Forgeable,
     pub(crate) records: Vec<Record>,
-    pub(crate) trailer: Piece,
+    pub(crate) trailer: Forgeable,
 }
 
 /// A record of a batch.
 #[derive(Clone)]
 pub(crate) struct Record {
-    pub(crate) header: Piece,
+    pub(crate) header: Forgeable,
     pub(crate) payload: Vec<u8>,
 }
 
@@ -118,15 +118,15 @@ impl Segment {
             batches.push(batch);
             at += length;
         }
-        Some(Self { header: Piece::of(&header), batches, bytes: bytes.len() })
+        Some(Self { header: Forgeable::from_bytes(&header), batches, bytes: bytes.len() })
     }
 
     pub(crate) fn base(&self) -> u64 {
-        u64_at(&self.header.told(|_| {}), 96).unwrap()
+        u64_at(&self.header.render(|_| {}), 96).unwrap()
     }
 
     pub(crate) fn id(&self) -> u64 {
-        u64_at(&self.header.told(|_| {}), 48).unwrap()
+        u64_at(&self.header.render(|_| {}), 48).unwrap()
     }
 
     pub(crate) fn encode(&self) -> Vec<u8> {
@@ -134,13 +134,13 @@ impl Segment {
     }
 
     fn encode_with_end(&self) -> (Vec<u8>, End) {
-        let batches: usize = self.batches.iter().map(Batch::length).sum();
+        let batches: usize = self.batches.iter().map(Batch::encoded_len).sum();
         let used = 2 * self.header.bytes.len() + batches;
         let bytes = self.bytes.max(used.next_multiple_of(BLOCK));
-        let mut header = self.header.told(|header| put_u32(header, 124, (bytes / BLOCK) as u32));
+        let mut header = self.header.render(|header| put_u32(header, 124, (bytes / BLOCK) as u32));
         let (salt, id) = (u64_at(&header, 24).unwrap(), u64_at(&header, 48).unwrap());
         scramble(salt, FIXED, &mut header[FIXED..]);
-        put_crc_around(&mut header);
+        set_checksum(&mut header);
         let mut out = header.repeat(2);
         let mut end = End { offset: out.len() as u64, chain: crc32c(&header) };
         let mut chain = end.chain;
@@ -169,18 +169,25 @@ impl Batch {
             let start = at + RECORD_HEADER;
             let payload = body.get(start..start + u32_at(header, 4)? as usize)?.to_vec();
             at = (start + payload.len()).next_multiple_of(8);
-            records.push(Record { header: Piece::of(header), payload });
+            records.push(Record { header: Forgeable::from_bytes(header), payload });
         }
         let (header, trailer) = (&whole[..BATCH_HEADER], &whole[length - TRAILER..]);
-        Some((Self { header: Piece::of(header), records, trailer: Piece::of(trailer) }, length))
+        Some((
+            Self {
+                header: Forgeable::from_bytes(header),
+                records,
+                trailer: Forgeable::from_bytes(trailer),
+            },
+            length,
+        ))
     }
 
-    fn body(&self) -> usize {
+    fn body_len(&self) -> usize {
         self.records.iter().map(|it| RECORD_HEADER + it.payload.len().next_multiple_of(8)).sum()
     }
 
-    fn length(&self) -> usize {
-        (BATCH_HEADER + TRAILER + self.body()).next_multiple_of(SECTOR)
+    fn encoded_len(&self) -> usize {
+        (BATCH_HEADER + TRAILER + self.body_len()).next_multiple_of(SECTOR)
     }
 
     fn is_seal(&self) -> bool {
@@ -189,21 +196,21 @@ impl Batch {
 
     /// Appends the batch to the segment, and returns its chain value.
     fn encode(&self, out: &mut Vec<u8>, salt: u64, id: u64, sequence: u64, chain: u32) -> u32 {
-        let (start, length) = (out.len(), self.length());
+        let (start, length) = (out.len(), self.encoded_len());
         let offset = start as u64;
-        let header = self.header.told(|header| {
+        let header = self.header.render(|header| {
             put_u32(header, 8, length as u32);
             put_u32(header, 12, self.records.len() as u32);
             put_u64(header, 16, sequence);
             put_u64(header, 24, offset);
             let durable = u64_at(header, 32).unwrap().min(offset);
             put_u64(header, 32, durable);
-            put_u32(header, 40, self.body() as u32);
+            put_u32(header, 40, self.body_len() as u32);
             put_u32(header, 44, chain);
             put_u64(header, 48, id);
         });
         out.extend_from_slice(&header);
-        let crc = crc32c_append(seed(salt, offset, 0), &out[start + 8..]);
+        let crc = crc32c_append(checksum_seed(salt, offset, 0), &out[start + 8..]);
         put_u32(out, start + 4, crc);
         for record in &self.records {
             record.encode(out, salt, chain);
@@ -211,11 +218,11 @@ impl Batch {
         let trailer_at = start + length - TRAILER;
         out.resize(trailer_at, 0);
         scramble(salt, start + BATCH_HEADER, &mut out[start + BATCH_HEADER..]);
-        let trailer = self.trailer.told(|trailer| put_u64(trailer, 8, sequence));
+        let trailer = self.trailer.render(|trailer| put_u64(trailer, 8, sequence));
         out.extend_from_slice(&trailer[..TRAILER - 4]);
-        let crc = crc32c_append(seed(salt, trailer_at as u64, 0), &out[trailer_at + 8..]);
+        let crc = crc32c_append(checksum_seed(salt, trailer_at as u64, 0), &out[trailer_at + 8..]);
         put_u32(out, trailer_at + 4, crc);
-        let chain = crc32c_append(seed(salt, offset, chain), &out[start..]);
+        let chain = crc32c_append(checksum_seed(salt, offset, chain), &out[start..]);
         out.extend_from_slice(&chain.to_le_bytes());
         chain
     }
@@ -223,8 +230,8 @@ impl Batch {
 
 impl Record {
     fn encode(&self, out: &mut Vec<u8>, salt: u64, chain: u32) {
-        let seed = seed(salt, out.len() as u64, chain);
-        let mut header = self.header.told(|it| put_u32(it, 4, self.payload.len() as u32));
+        let seed = checksum_seed(salt, out.len() as u64, chain);
+        let mut header = self.header.render(|it| put_u32(it, 4, self.payload.len() as u32));
         // The checksum covers the forced length, as far as there are bytes.
         let length = u32_at(&header, 4).unwrap() as usize;
         let covered = &self.payload[..length.min(self.payload.len())];
@@ -256,9 +263,9 @@ pub(crate) fn relink(segments: &mut [Segment]) {
 
 /// A snapshot.
 pub(crate) struct Snapshot {
-    pub(crate) header: Piece,
+    pub(crate) header: Forgeable,
     pub(crate) content: Vec<u8>,
-    pub(crate) footer: Piece,
+    pub(crate) footer: Forgeable,
     /// Whether to compute the digest from the content, whatever it was.
     pub(crate) digest_follows: bool,
 }
@@ -274,37 +281,37 @@ impl Snapshot {
         let chunks = bytes.get(SECTOR..start)?.chunks(CHUNK + 4);
         let content = chunks.flat_map(|chunk| &chunk[..chunk.len().saturating_sub(4)]);
         Some(Self {
-            header: Piece::of(&bytes[..SECTOR]),
+            header: Forgeable::from_bytes(&bytes[..SECTOR]),
             content: content.copied().collect(),
-            footer: Piece::of(footer),
+            footer: Forgeable::from_bytes(footer),
             digest_follows: false,
         })
     }
 
     /// The term and the index.
     pub(crate) fn position(&self) -> (u64, u64) {
-        let footer = self.footer.told(|_| {});
+        let footer = self.footer.render(|_| {});
         (u64_at(&footer, 24).unwrap(), u64_at(&footer, 16).unwrap())
     }
 
     pub(crate) fn encode(&self) -> Vec<u8> {
-        let mut out = self.header.told(|_| {});
+        let mut out = self.header.render(|_| {});
         let crc = crc32c_append(crc32c(&out[..12]), &out[16..]);
         put_u32(&mut out, 12, crc);
         let salt = u64_at(&out, 16).unwrap();
         for (n, chunk) in self.content.chunks(CHUNK).enumerate() {
             out.extend_from_slice(chunk);
-            let crc = crc32c_append(seed(salt, (n * CHUNK) as u64, 0), chunk);
+            let crc = crc32c_append(checksum_seed(salt, (n * CHUNK) as u64, 0), chunk);
             out.extend_from_slice(&crc.to_le_bytes());
         }
-        let mut footer = self.footer.told(|footer| {
+        let mut footer = self.footer.render(|footer| {
             put_u32(footer, 12, (footer.len() - 72) as u32);
             put_u64(footer, 48, self.content.len() as u64);
             if self.digest_follows {
                 footer[56..72].copy_from_slice(&xxh3_128(&self.content).to_le_bytes());
             }
         });
-        let crc = crc32c_append(seed(salt, 0, 0), &footer[12..]);
+        let crc = crc32c_append(checksum_seed(salt, 0, 0), &footer[12..]);
         put_u32(&mut footer, 8, crc);
         out.extend_from_slice(&footer);
         out.extend_from_slice(&(footer.len() as u32).to_le_bytes());
@@ -312,13 +319,13 @@ impl Snapshot {
     }
 }
 
-fn seed(salt: u64, offset: u64, chain: u32) -> u32 {
+fn checksum_seed(salt: u64, offset: u64, chain: u32) -> u32 {
     let place = [&salt.to_le_bytes()[..], &offset.to_le_bytes(), &chain.to_le_bytes()];
     crc32c(&place.concat())
 }
 
 /// Sets the checksum over all bytes, with the checksum field taken as zero.
-fn put_crc_around(bytes: &mut [u8]) {
+fn set_checksum(bytes: &mut [u8]) {
     put_u32(bytes, 12, 0);
     let crc = crc32c(bytes);
     put_u32(bytes, 12, crc);

@@ -6,9 +6,9 @@ use raft_core::{HardState, Term, Write};
 use raft_wal::sim::{Damage, SimDisk};
 use raft_wal::{Log, WalConfig};
 
-use super::forge::{Batch, Identity, Piece, Segment, Snapshot, relink, u64_at};
+use super::forge::{Batch, Forgeable, Identity, Segment, Snapshot, relink, u64_at};
 use crate::support::model::Model;
-use crate::support::{Random, command, config, members, node, open, with};
+use crate::support::{Random, command, config, configure, members, node, open};
 
 /// A directory to be opened.
 pub(crate) struct Directory {
@@ -32,20 +32,20 @@ impl Choices<'_> {
         self.byte() & 1 == 1
     }
 
-    fn short(&mut self) -> usize {
+    fn two_bytes(&mut self) -> usize {
         usize::from(self.byte()) << 8 | usize::from(self.byte())
     }
 
     /// A number below `bound`; 0 if that is 0.
     fn below(&mut self, bound: usize) -> usize {
-        let number = if bound > 256 { self.short() } else { usize::from(self.byte()) };
+        let number = if bound > 256 { self.two_bytes() } else { usize::from(self.byte()) };
         // For any bound, every number is possible.
         let number = if bound > 1 << 16 { number * (bound >> 16) + number } else { number };
         number % bound.max(1)
     }
 
     /// A number that may break code, often close to the previous one.
-    fn number(&mut self, before: u64) -> u64 {
+    fn edge_case_number(&mut self, before: u64) -> u64 {
         match self.byte() % 14 {
             0 => 0,
             1 => 1,
@@ -69,41 +69,41 @@ impl Choices<'_> {
 const CHANGES_MAX: usize = 8;
 
 /// Interprets these bytes.
-pub(crate) fn interpret(input: &[u8]) -> Directory {
+pub(crate) fn build_directory(input: &[u8]) -> Directory {
     let mut choices = Choices(input);
     let base = choices.below(BASES.len());
     let accept_data_loss = choices.flag();
     let directory = Directory {
         disk: BASES[base].fork(1),
-        config: with(config(), |it| it.accept_data_loss = accept_data_loss),
+        config: configure(config(), |it| it.accept_data_loss = accept_data_loss),
         forged: false,
     };
-    let mut workshop = Workshop { directory, choices };
+    let mut workshop = DirectoryMutator { directory, choices };
     for _ in 0..CHANGES_MAX {
         if workshop.choices.0.is_empty() {
             break;
         }
-        workshop.change();
+        workshop.mutate();
     }
     workshop.directory
 }
 
-struct Workshop<'a> {
+struct DirectoryMutator<'a> {
     directory: Directory,
     choices: Choices<'a>,
 }
 
-impl Workshop<'_> {
-    fn change(&mut self) {
+impl DirectoryMutator<'_> {
+    fn mutate(&mut self) {
         match self.choices.byte() % 16 {
-            0 => self.flip(),
+            0 => self.flip_bit(),
             1 => self.overwrite(),
             2 => self.change_length(),
             3 => self.swap(),
             4 => self.move_or_copy(),
             5 => self.remove(),
-            6 => self.put_anything(),
-            7 => self.take_over(),
+            6 => self.put_garbage_file(),
+            7 => self.import_foreign_file(),
             8 => self.forge_identity(),
             9 => self.forge_snapshot(),
             10 | 11 => self.rearrange(),
@@ -116,7 +116,7 @@ impl Workshop<'_> {
     }
 
     /// A file whose name begins with this prefix.
-    fn some_file(&mut self, prefix: &str) -> Option<(String, Vec<u8>)> {
+    fn pick_file(&mut self, prefix: &str) -> Option<(String, Vec<u8>)> {
         let mut names = self.disk().names();
         names.retain(|name| name.starts_with(prefix));
         let name = names.get(self.choices.below(names.len()))?.clone();
@@ -125,22 +125,22 @@ impl Workshop<'_> {
     }
 
     /// An offset in a file, rarely in the unused part.
-    fn place(&mut self, content: &[u8]) -> usize {
+    fn pick_offset(&mut self, content: &[u8]) -> usize {
         let used = content.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1);
         let bound = if self.choices.byte().is_multiple_of(8) { content.len() } else { used };
         self.choices.below(bound)
     }
 
-    fn flip(&mut self) {
-        let Some((name, content)) = self.some_file("") else { return };
-        let (at, bit) = (self.place(&content) as u64, self.choices.byte());
+    fn flip_bit(&mut self) {
+        let Some((name, content)) = self.pick_file("") else { return };
+        let (at, bit) = (self.pick_offset(&content) as u64, self.choices.byte());
         self.disk().damage(&name, &Damage::FlipBit { at, bit });
     }
 
     /// Overwrites with zeros, garbage, or a range of some file.
     fn overwrite(&mut self) {
-        let Some((name, content)) = self.some_file("") else { return };
-        let mut at = self.place(&content);
+        let Some((name, content)) = self.pick_file("") else { return };
+        let mut at = self.pick_offset(&content);
         let mut bytes = 1 + self.choices.below(2048);
         if self.choices.flag() {
             at = at / 512 * 512;
@@ -149,12 +149,12 @@ impl Workshop<'_> {
         let new = match self.choices.byte() % 3 {
             0 => vec![0; bytes],
             1 => {
-                let mut random = Random(self.choices.number(0));
+                let mut random = Random(self.choices.edge_case_number(0));
                 (0..bytes).map(|_| random.next() as u8).collect()
             }
             _ => {
-                let Some((_, other)) = self.some_file("") else { return };
-                let from = self.place(&other) / 512 * 512;
+                let Some((_, other)) = self.pick_file("") else { return };
+                let from = self.pick_offset(&other) / 512 * 512;
                 other[from..(from + bytes).min(other.len())].to_vec()
             }
         };
@@ -162,28 +162,28 @@ impl Workshop<'_> {
     }
 
     fn change_length(&mut self) {
-        let Some((name, content)) = self.some_file("") else { return };
+        let Some((name, content)) = self.pick_file("") else { return };
         let damage = match self.choices.byte() % 3 {
             0 => Damage::Extend {
-                bytes: self.choices.number(0) % 70_000,
+                bytes: self.choices.edge_case_number(0) % 70_000,
                 fill: self.choices.byte() % 2,
             },
-            1 => Damage::Truncate { bytes: self.place(&content) as u64 },
+            1 => Damage::Truncate { bytes: self.pick_offset(&content) as u64 },
             _ => Damage::Truncate { bytes: self.choices.below(content.len()) as u64 / 512 * 512 },
         };
         self.disk().damage(&name, &damage);
     }
 
     fn swap(&mut self) {
-        let (one, other) = (self.some_file(""), self.some_file(""));
+        let (one, other) = (self.pick_file(""), self.pick_file(""));
         let (Some((one, content)), Some((other, other_content))) = (one, other) else { return };
         self.disk().put(&one, other_content);
         self.disk().put(&other, content);
     }
 
     fn move_or_copy(&mut self) {
-        let Some((from, _)) = self.some_file("") else { return };
-        let to = self.some_name();
+        let Some((from, _)) = self.pick_file("") else { return };
+        let to = self.pick_name();
         if self.choices.flag() {
             self.disk().rename_at_rest(&from, &to);
         } else {
@@ -192,15 +192,15 @@ impl Workshop<'_> {
     }
 
     fn remove(&mut self) {
-        if let Some((name, _)) = self.some_file("") {
+        if let Some((name, _)) = self.pick_file("") {
             self.disk().take(&name);
         }
     }
 
-    fn put_anything(&mut self) {
-        let name = self.some_name();
+    fn put_garbage_file(&mut self) {
+        let name = self.pick_name();
         let bytes = self.choices.below(9000);
-        let mut random = Random(self.choices.number(0));
+        let mut random = Random(self.choices.edge_case_number(0));
         let mut content: Vec<u8> = (0..bytes).map(|_| random.next() as u8).collect();
         if self.choices.flag() {
             let magic: &[u8] = match self.choices.byte() % 4 {
@@ -215,20 +215,23 @@ impl Workshop<'_> {
     }
 
     /// Takes a file from another directory, or from another time of this one.
-    fn take_over(&mut self) {
+    fn import_foreign_file(&mut self) {
         let other = &BASES[self.choices.below(BASES.len())];
         let names = other.names();
         let Some(name) = names.get(self.choices.below(names.len())) else { return };
         if let Some(content) = other.read(name) {
-            let to = if self.choices.flag() { name.clone() } else { self.some_name() };
+            let to = if self.choices.flag() { name.clone() } else { self.pick_name() };
             self.disk().put(&to, content);
         }
     }
 
     /// A file name, often a valid one.
-    fn some_name(&mut self) -> String {
-        let (kind, one, two) =
-            (self.choices.byte(), self.choices.number(2), self.choices.number(2));
+    fn pick_name(&mut self) -> String {
+        let (kind, one, two) = (
+            self.choices.byte(),
+            self.choices.edge_case_number(2),
+            self.choices.edge_case_number(2),
+        );
         match kind % 12 {
             0 => "IDENTITY".to_owned(),
             1 | 2 => segment_name(one, two),
@@ -246,22 +249,22 @@ impl Workshop<'_> {
     }
 
     /// Forces another value into a word of a piece.
-    fn lie(&mut self, piece: &mut Piece) {
+    fn forge_field(&mut self, piece: &mut Forgeable) {
         let words = piece.bytes.len() / 4;
         let at = 4 * self.choices.below(words);
         let before = u64_at(&piece.bytes, at).unwrap_or_default();
-        let new = self.choices.number(before).to_le_bytes();
+        let new = self.choices.edge_case_number(before).to_le_bytes();
         // Most numbers have eight bytes and an offset that is a multiple of eight.
         let wide = at.is_multiple_of(8) && !self.choices.byte().is_multiple_of(4);
-        piece.lie(at, &new[..if wide { 8 } else { 4 }]);
+        piece.override_at(at, &new[..if wide { 8 } else { 4 }]);
     }
 
     fn forge_identity(&mut self) {
         self.directory.forged = true;
-        let Some((name, content)) = self.some_file("IDENTITY") else { return };
+        let Some((name, content)) = self.pick_file("IDENTITY") else { return };
         let Some(mut identity) = Identity::parse(&content) else { return };
         let mut lied = identity.copies[0].clone();
-        self.lie(&mut lied);
+        self.forge_field(&mut lied);
         match self.choices.byte() % 3 {
             0 => identity.copies = [lied.clone(), lied],
             copy => identity.copies[usize::from(copy) - 1] = lied,
@@ -271,16 +274,16 @@ impl Workshop<'_> {
 
     fn forge_snapshot(&mut self) {
         self.directory.forged = true;
-        let Some((name, content)) = self.some_file("snapshot-") else { return };
+        let Some((name, content)) = self.pick_file("snapshot-") else { return };
         let Some(mut snapshot) = Snapshot::parse(&content) else { return };
         match self.choices.byte() % 4 {
-            0 => self.lie(&mut snapshot.header),
+            0 => self.forge_field(&mut snapshot.header),
             1 => {
                 let bytes = self.choices.below(200_000);
                 snapshot.content.resize(bytes, 7);
                 snapshot.digest_follows = self.choices.flag();
             }
-            _ => self.lie(&mut snapshot.footer),
+            _ => self.forge_field(&mut snapshot.footer),
         }
         if self.choices.flag() {
             self.disk().take(&name);
@@ -300,7 +303,7 @@ impl Workshop<'_> {
     }
 
     /// Writes the segments back: either unchanged, or linked again and renamed to match.
-    fn put_back(&mut self, segments: Vec<(String, Segment)>) {
+    fn write_segments(&mut self, segments: Vec<(String, Segment)>) {
         let how = self.choices.byte();
         let (names, mut segments): (Vec<_>, Vec<_>) = segments.into_iter().unzip();
         if how & 1 == 0 {
@@ -329,9 +332,9 @@ impl Workshop<'_> {
         let batches = segment.batches.len();
         let batch = segment.batches.get_mut(self.choices.below(batches));
         match (self.choices.byte() % 6, batch) {
-            (0 | 1, _) | (_, None) => self.lie(&mut segment.header),
-            (2, Some(batch)) => self.lie(&mut batch.header),
-            (3, Some(batch)) => self.lie(&mut batch.trailer),
+            (0 | 1, _) | (_, None) => self.forge_field(&mut segment.header),
+            (2, Some(batch)) => self.forge_field(&mut batch.header),
+            (3, Some(batch)) => self.forge_field(&mut batch.trailer),
             (what, Some(batch)) => {
                 let records = batch.records.len();
                 let Some(record) = batch.records.get_mut(self.choices.below(records)) else {
@@ -340,18 +343,18 @@ impl Workshop<'_> {
                 if what == 4 {
                     // Keep the group, which this test does not cover.
                     let mut header = record.header.clone();
-                    self.lie(&mut header);
+                    self.forge_field(&mut header);
                     let group = record.header.bytes[8..16].to_vec();
-                    header.lie(8, &group);
+                    header.override_at(8, &group);
                     record.header = header;
                 } else {
-                    let mut payload = Piece::of(&record.payload);
-                    self.lie(&mut payload);
-                    record.payload = payload.lied();
+                    let mut payload = Forgeable::from_bytes(&record.payload);
+                    self.forge_field(&mut payload);
+                    record.payload = payload.overridden_bytes();
                 }
             }
         }
-        self.put_back(segments);
+        self.write_segments(segments);
     }
 
     /// Moves batches and records to other places, or changes the length of a payload.
@@ -380,7 +383,7 @@ impl Workshop<'_> {
             }
             _ => {}
         }
-        self.put_back(segments);
+        self.write_segments(segments);
     }
 }
 
@@ -394,17 +397,22 @@ fn snapshot_name((term, index): (u64, u64)) -> String {
 
 /// Directories that logs left behind; the first one is empty.
 pub(crate) static BASES: LazyLock<Vec<SimDisk>> = LazyLock::new(|| {
-    let mut bases = vec![SimDisk::new(1), fresh(), plain(40, true), plain(6, false)];
+    let mut bases = vec![
+        SimDisk::new(1),
+        never_opened_disk(),
+        disk_with_entries(40, true),
+        disk_with_entries(6, false),
+    ];
     // Whole storages, each at two moments of its life.
     for seed in 0..6 {
-        bases.extend(storage(seed));
+        bases.extend(random_history_disks(seed));
     }
-    bases.extend([repaired(), alone()]);
+    bases.extend([repaired_disk(), sole_voter_disk()]);
     bases
 });
 
 /// A directory with an identity, whose log was never opened completely.
-fn fresh() -> SimDisk {
+fn never_opened_disk() -> SimDisk {
     let disk = SimDisk::new(2);
     open(&disk).unwrap();
     let identity = Identity::parse(&disk.read("IDENTITY").unwrap()).unwrap();
@@ -415,7 +423,7 @@ fn fresh() -> SimDisk {
     fresh
 }
 
-fn plain(entries: u64, clean_shutdown: bool) -> SimDisk {
+fn disk_with_entries(entries: u64, clean_shutdown: bool) -> SimDisk {
     let disk = SimDisk::new(3);
     let mut log = open(&disk).unwrap().log;
     let vote = HardState { term: Term(2), voted_for: Some(node(3)) };
@@ -431,13 +439,13 @@ fn plain(entries: u64, clean_shutdown: bool) -> SimDisk {
     disk
 }
 
-fn storage(seed: u64) -> [SimDisk; 2] {
+fn random_history_disks(seed: u64) -> [SimDisk; 2] {
     let disk = SimDisk::new(10 + seed);
     let (mut random, mut model) = (Random(seed), Model::new());
     let mut log = open(&disk).unwrap().log;
     let mut live = |acts| {
         for _ in 0..acts {
-            model.act(&mut log, &mut random).unwrap();
+            model.random_action(&mut log, &mut random).unwrap();
         }
         let then = disk.fork(seed);
         then.restart();
@@ -447,8 +455,8 @@ fn storage(seed: u64) -> [SimDisk; 2] {
 }
 
 /// A log that was damaged once, and records its loss.
-fn repaired() -> SimDisk {
-    let disk = plain(40, true);
+fn repaired_disk() -> SimDisk {
+    let disk = disk_with_entries(40, true);
     let names = disk.names();
     let first = names.iter().find(|name| name.starts_with("segment-")).unwrap();
     assert!(disk.damage(first, &Damage::FlipBit { at: 10_000, bit: 0 }));
@@ -458,9 +466,9 @@ fn repaired() -> SimDisk {
 }
 
 /// A log whose node is the only voter.
-fn alone() -> SimDisk {
+fn sole_voter_disk() -> SimDisk {
     let disk = SimDisk::new(4);
-    let config = with(config(), |it| it.membership = members(&[1]));
+    let config = configure(config(), |it| it.membership = members(&[1]));
     let mut log = Log::open(Arc::new(disk.for_this_life()), &config).unwrap().log;
     for index in 1..=20 {
         log.append(&[Write::detached(None, None, vec![command(index, 0, 900)])]).unwrap();

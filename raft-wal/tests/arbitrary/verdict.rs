@@ -32,7 +32,10 @@ pub(crate) fn open(disk: &SimDisk, config: &WalConfig) -> Result<OpenedLog, Open
 
 /// Checks an opening: either it refuses and changes nothing, or the log takes writes and has the
 /// same content whenever it is opened again.
-pub(crate) fn judge(directory: &Directory, outcome: Result<OpenedLog, OpenError>) -> Verdict {
+pub(crate) fn check_open_result(
+    directory: &Directory,
+    outcome: Result<OpenedLog, OpenError>,
+) -> Verdict {
     let Directory { disk, config, forged } = directory;
     let opened = match outcome {
         Ok(opened) => opened,
@@ -43,7 +46,7 @@ pub(crate) fn judge(directory: &Directory, outcome: Result<OpenedLog, OpenError>
         }
     };
     let restored = opened.restored;
-    assert_sound(&restored, *forged);
+    assert_valid(&restored, *forged);
     if let Some(snapshot) = &restored.snapshot {
         let mut content = Vec::new();
         let mut reader = opened.log.snapshots().open(snapshot.id()).unwrap().unwrap();
@@ -52,15 +55,15 @@ pub(crate) fn judge(directory: &Directory, outcome: Result<OpenedLog, OpenError>
         assert_eq!(found, (snapshot.length, snapshot.digest), "the content of {snapshot:?}");
     }
     let verdict = if opened.report.limping { Verdict::Limping } else { Verdict::Opened };
-    let mut life = Life { disk, config, log: opened.log, restored };
-    life.start_again();
+    let mut life = OpenLogChecker { disk, config, log: opened.log, restored };
+    life.crash_and_reopen();
     life.write();
-    life.start_again();
+    life.crash_and_reopen();
     life.scrub();
-    life.snapshot();
-    life.start_again();
-    life.fill();
-    life.start_again();
+    life.snapshot_and_compact();
+    life.crash_and_reopen();
+    life.fill_segments();
+    life.crash_and_reopen();
     verdict
 }
 
@@ -71,7 +74,7 @@ pub(crate) fn contents(disk: &SimDisk) -> BTreeMap<String, Vec<u8>> {
 }
 
 /// Checks that a node can start from the restored state.
-fn assert_sound(restored: &Restored, forged: bool) {
+fn assert_valid(restored: &Restored, forged: bool) {
     let Restored { base, entries, snapshot, .. } = restored;
     let held = snapshot.as_ref().map_or(LogIndex(0), Snapshot::index);
     assert!(base.position.index <= held, "{base:?} without a snapshot for it, {snapshot:?}");
@@ -85,16 +88,16 @@ fn assert_sound(restored: &Restored, forged: bool) {
 }
 
 /// A log in use, with the state that it must remember.
-struct Life<'a> {
+struct OpenLogChecker<'a> {
     disk: &'a SimDisk,
     config: &'a WalConfig,
     log: Log,
     restored: Restored,
 }
 
-impl Life<'_> {
+impl OpenLogChecker<'_> {
     /// Cuts the power, opens the log again, and checks its state.
-    fn start_again(&mut self) {
+    fn crash_and_reopen(&mut self) {
         self.disk.crash();
         // A log that has become blank would take other members from the configuration.
         let mut config = self.config.clone();
@@ -115,7 +118,7 @@ impl Life<'_> {
         self.log = opened.log;
     }
 
-    fn last(&self) -> (Term, LogIndex) {
+    fn last_position(&self) -> (Term, LogIndex) {
         let base = self.restored.base.position;
         let last = self.restored.entries.last().map_or(base, Entry::position);
         (last.term, last.index)
@@ -123,7 +126,7 @@ impl Life<'_> {
 
     /// Writes a vote, and entries that a leader could append to this log.
     fn write(&mut self) {
-        let (term, index) = self.last();
+        let (term, index) = self.last_position();
         let term = term.max(self.restored.hard_state.term);
         if let Some(next) = term.0.checked_add(1) {
             let vote = HardState { term: Term(next), voted_for: None };
@@ -133,13 +136,13 @@ impl Life<'_> {
         if above_base && Some(index) > self.restored.snapshot.as_ref().map(Snapshot::index) {
             self.append(None, Some(index), Vec::new());
         }
-        self.fill();
+        self.fill_segments();
     }
 
     /// Writes entries over more than one segment, if there are indexes left for them.
-    fn fill(&mut self) {
+    fn fill_segments(&mut self) {
         for n in 0..12 {
-            let (term, index) = self.last();
+            let (term, index) = self.last_position();
             let term = term.max(self.restored.hard_state.term);
             let Some(next) = index.0.checked_add(1) else { return };
             let payload = Payload::Command(vec![7; 300 * n].into());
@@ -178,8 +181,8 @@ impl Life<'_> {
     }
 
     /// Takes a snapshot of the whole log, and then compacts the log.
-    fn snapshot(&mut self) {
-        let (_, index) = self.last();
+    fn snapshot_and_compact(&mut self) {
+        let (_, index) = self.last_position();
         if Some(index) <= self.restored.snapshot.as_ref().map(Snapshot::index) {
             return;
         }

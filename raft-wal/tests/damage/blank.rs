@@ -6,15 +6,15 @@ use raft_core::{HardState, Term, Write};
 use raft_wal::sim::{Fault, SimDisk};
 use raft_wal::{Log, OpenError, OpenedLog, Wal};
 
-use crate::support::{config, members, open, with};
+use crate::support::{config, configure, members, open};
 
 fn open_to_join(disk: &SimDisk) -> Result<OpenedLog, OpenError> {
-    let joining = with(config(), |it| it.membership = members(&[2, 3]));
+    let joining = configure(config(), |it| it.membership = members(&[2, 3]));
     Log::open(Arc::new(disk.for_this_life()), &joining)
 }
 
 #[test]
-fn blank_log_takes_other_members_whenever_the_power_fails() {
+fn blank_log_adopts_new_members_despite_power_cuts() {
     let disk = SimDisk::new(1);
     let starts = [(); 3].map(|()| open(&disk).unwrap().identity);
     for after in 0.. {
@@ -34,7 +34,7 @@ fn blank_log_takes_other_members_whenever_the_power_fails() {
 }
 
 #[test]
-fn log_with_a_term_keeps_its_members() {
+fn log_with_term_keeps_membership() {
     let disk = SimDisk::new(1);
     let mut log = open(&disk).unwrap().log;
     let state = HardState { term: Term(1), voted_for: None };
@@ -49,7 +49,7 @@ fn log_with_a_term_keeps_its_members() {
 }
 
 #[test]
-fn joined_mark_survives_a_power_cut() {
+fn joined_flag_survives_power_cut() {
     let disk = SimDisk::new(1);
     let wal = Wal::open_on(Arc::new(disk.for_this_life()), config(), drop).unwrap().wal;
     wal.mark_joined();

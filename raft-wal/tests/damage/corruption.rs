@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::support::{Random, Twin, command, config, node, open, twin_of, with};
+use crate::support::{LogModel, Random, command, config, configure, model_of, node, open};
 use proptest::prelude::*;
 use raft_core::{Entry, HardState, Incarnation, LogPosition, Term, Write};
 use raft_wal::sim::{Damage, Fault, SimDisk};
@@ -13,10 +13,10 @@ const SECTOR: usize = 512;
 const HEADERS: usize = 2 * 4096;
 
 /// A directory of several segments, and the content of its log.
-fn directory(seed: u64, writes: usize, clean_shutdown: bool) -> (SimDisk, History) {
+fn build_directory(seed: u64, writes: usize, clean_shutdown: bool) -> (SimDisk, History) {
     let disk = SimDisk::new(seed);
     let mut random = Random(seed);
-    let mut twin = Twin::default();
+    let mut twin = LogModel::default();
     let mut history = vec![twin.clone()];
     let mut log = open(&disk).unwrap().log;
     let vote = HardState { term: Term(3), voted_for: Some(node(2)) };
@@ -41,7 +41,7 @@ fn directory(seed: u64, writes: usize, clean_shutdown: bool) -> (SimDisk, Histor
 }
 
 /// The log after each write; the last one is the current log.
-type History = Vec<Twin>;
+type History = Vec<LogModel>;
 
 fn segments(disk: &SimDisk) -> Vec<String> {
     let mut names = disk.names();
@@ -63,7 +63,7 @@ enum Verdict {
 
 /// Opens a damaged copy. It must have the same log, start limping with the beginning of that log,
 /// or refuse.
-fn judge(disk: &SimDisk, history: &[Twin], damage: &str) -> Verdict {
+fn open_and_classify(disk: &SimDisk, history: &[LogModel], damage: &str) -> Verdict {
     let twin = history.last().unwrap();
     let opened = match open(disk) {
         Ok(opened) => opened,
@@ -72,7 +72,7 @@ fn judge(disk: &SimDisk, history: &[Twin], damage: &str) -> Verdict {
             return Verdict::Refused;
         }
     };
-    let remembered = twin_of(&opened.restored);
+    let remembered = model_of(&opened.restored);
     let last = twin.entries.last().map(Entry::position).unwrap_or_default();
     assert_eq!(remembered.hard_state, twin.hard_state, "{damage}: the vote");
     let verdict = if remembered == *twin {
@@ -80,7 +80,7 @@ fn judge(disk: &SimDisk, history: &[Twin], damage: &str) -> Verdict {
         Verdict::Same
     } else {
         // Entries before the damage may have been truncated after it.
-        let was_there = |past: &Twin| past.entries.starts_with(&remembered.entries);
+        let was_there = |past: &LogModel| past.entries.starts_with(&remembered.entries);
         assert!(history.iter().any(was_there), "{damage}: silently another log");
         assert!(opened.report.limping && opened.report.damage.is_some(), "{damage}");
         assert_eq!(opened.restored.lost, last, "{damage}");
@@ -91,30 +91,30 @@ fn judge(disk: &SimDisk, history: &[Twin], damage: &str) -> Verdict {
     drop(opened.log);
     disk.crash();
     let again = open(disk).unwrap_or_else(|error| panic!("{damage}: {error}"));
-    assert_eq!(twin_of(&again.restored), remembered, "{damage}: later");
+    assert_eq!(model_of(&again.restored), remembered, "{damage}: later");
     assert_eq!(again.restored.lost, opened.restored.lost, "{damage}: later");
     assert!(!again.report.limping && again.report.damage.is_none(), "{damage}: repaired once");
     verdict
 }
 
-fn refused(disk: &SimDisk, damage: &str) {
+fn assert_rejected(disk: &SimDisk, damage: &str) {
     let error = open(disk).err().unwrap_or_else(|| panic!("{damage} was not noticed"));
     let corrupt = matches!(&error, OpenError::Corrupt { advice, .. } if !advice.is_empty());
     assert!(corrupt, "{damage}: {error}");
 }
 
 #[test]
-fn every_single_byte_flip_after_a_clean_shutdown_is_harmless_or_reported() {
+fn byte_flip_after_clean_shutdown_is_harmless_or_reported() {
     flip_every_byte(1, true);
 }
 
 #[test]
-fn every_single_byte_flip_after_a_crash_is_harmless_or_reported() {
+fn byte_flip_after_crash_is_harmless_or_reported() {
     flip_every_byte(2, false);
 }
 
 fn flip_every_byte(seed: u64, clean_shutdown: bool) {
-    let (disk, history) = directory(seed, 12, clean_shutdown);
+    let (disk, history) = build_directory(seed, 12, clean_shutdown);
     assert!(segments(&disk).len() >= 3, "{:?}", disk.names());
     let mut verdicts = [0_u32; 3];
     for name in disk.names() {
@@ -129,7 +129,7 @@ fn flip_every_byte(seed: u64, clean_shutdown: bool) {
             let mut changed = bytes.clone();
             changed[at] ^= 1 << (at % 8);
             copy.put(&name, changed);
-            verdicts[judge(&copy, &history, &format!("{name} at {at}")) as usize] += 1;
+            verdicts[open_and_classify(&copy, &history, &format!("{name} at {at}")) as usize] += 1;
         }
     }
     let [same, limping, refused] = verdicts;
@@ -138,8 +138,8 @@ fn flip_every_byte(seed: u64, clean_shutdown: bool) {
 }
 
 #[test]
-fn every_lost_or_garbled_sector_after_a_clean_shutdown_is_harmless_or_reported() {
-    let (disk, history) = directory(3, 24, true);
+fn lost_or_garbled_sector_is_harmless_or_reported() {
+    let (disk, history) = build_directory(3, 24, true);
     let mut random = Random(3);
     for name in disk.names() {
         let bytes = disk.read(&name).unwrap();
@@ -152,21 +152,21 @@ fn every_lost_or_garbled_sector_after_a_clean_shutdown_is_harmless_or_reported()
                 let mut changed = bytes.clone();
                 changed[start..start + SECTOR].copy_from_slice(&sector);
                 copy.put(&name, changed);
-                judge(&copy, &history, &format!("{name}, the sector at {start}"));
+                open_and_classify(&copy, &history, &format!("{name}, the sector at {start}"));
             }
         }
     }
 }
 
 #[test]
-fn a_missing_segment_is_missed_wherever_it_was() {
+fn missing_segment_is_detected_at_any_position() {
     for (seed, clean_shutdown) in [(4, true), (5, false)] {
-        let (disk, history) = directory(seed, 40, clean_shutdown);
+        let (disk, history) = build_directory(seed, 40, clean_shutdown);
         let names = segments(&disk);
         for name in &names {
             let copy = disk.fork(0);
             assert!(copy.take(name));
-            let verdict = judge(&copy, &history, &format!("without {name}"));
+            let verdict = open_and_classify(&copy, &history, &format!("without {name}"));
             // Without the last segment the vote is lost.
             let expected =
                 if Some(name) == names.last() { Verdict::Refused } else { Verdict::Limping };
@@ -174,16 +174,16 @@ fn a_missing_segment_is_missed_wherever_it_was() {
         }
         let copy = disk.fork(0);
         names.iter().for_each(|name| assert!(copy.take(name)));
-        refused(&copy, "without any segment");
+        assert_rejected(&copy, "without any segment");
         let copy = disk.fork(0);
         assert!(copy.take("IDENTITY"));
-        refused(&copy, "without an identity");
+        assert_rejected(&copy, "without an identity");
     }
 }
 
 #[test]
-fn renamed_duplicated_and_swapped_segments_are_noticed() {
-    let (disk, history) = directory(6, 40, true);
+fn renamed_duplicated_and_swapped_segments_are_detected() {
+    let (disk, history) = build_directory(6, 40, true);
     let names = segments(&disk);
     let last_id: u64 = names.last().unwrap()[names[0].len() - 20..].parse().unwrap();
     for (n, name) in names.iter().enumerate() {
@@ -191,50 +191,50 @@ fn renamed_duplicated_and_swapped_segments_are_noticed() {
         for other in ["segment-1-1", "segment-of-nothing"] {
             let copy = disk.fork(0);
             copy.put(other, bytes.clone());
-            refused(&copy, &format!("{name} once more as {other}"));
+            assert_rejected(&copy, &format!("{name} once more as {other}"));
         }
         let beyond = format!("segment-{:020}-{:020}", 7, last_id + 1);
         let copy = disk.fork(0);
         copy.put(&beyond, bytes.clone());
-        refused(&copy, &format!("{name} once more as {beyond}: it could be a newer one"));
+        assert_rejected(&copy, &format!("{name} once more as {beyond}: it could be a newer one"));
         copy.take(name);
-        refused(&copy, &format!("{name} renamed to {beyond}"));
+        assert_rejected(&copy, &format!("{name} renamed to {beyond}"));
         for other in &names[n + 1..] {
             let copy = disk.fork(0);
             copy.put(name, disk.read(other).unwrap());
             let damage = format!("{other} in place of {name}");
-            assert_eq!(judge(&copy.fork(0), &history, &damage), Verdict::Limping);
+            assert_eq!(open_and_classify(&copy.fork(0), &history, &damage), Verdict::Limping);
             copy.put(other, bytes.clone());
             let damage = format!("{name} and {other} swapped");
-            assert_ne!(judge(&copy, &history, &damage), Verdict::Same);
+            assert_ne!(open_and_classify(&copy, &history, &damage), Verdict::Same);
         }
     }
 }
 
 #[test]
-fn a_segment_of_another_directory_does_not_pass() {
-    let (disk, history) = directory(7, 40, true);
-    let (other, _) = directory(8, 40, true);
+fn segment_from_other_directory_is_detected() {
+    let (disk, history) = build_directory(7, 40, true);
+    let (other, _) = build_directory(8, 40, true);
     let first = &segments(&disk)[0];
     disk.put(first, other.read(&segments(&other)[0]).unwrap());
-    let verdict = judge(&disk, &history, "the first segment of another directory");
+    let verdict = open_and_classify(&disk, &history, "the first segment of another directory");
     assert_eq!(verdict, Verdict::Limping);
 }
 
 #[test]
-fn all_segments_of_another_directory_do_not_pass_either() {
-    let (disk, _) = directory(7, 40, true);
-    let (other, _) = directory(8, 40, true);
+fn full_segment_set_from_other_directory_is_rejected() {
+    let (disk, _) = build_directory(7, 40, true);
+    let (other, _) = build_directory(8, 40, true);
     segments(&disk).iter().for_each(|name| assert!(disk.take(name)));
     for name in segments(&other) {
         disk.put(&name, other.read(&name).unwrap());
     }
-    refused(&disk, "the segments of another directory of the same node");
+    assert_rejected(&disk, "the segments of another directory of the same node");
 }
 
 /// The header of the successor has the end of the data, even before the seal is written.
 #[test]
-fn data_lost_before_a_successor_that_is_still_empty_are_missed() {
+fn data_loss_before_empty_successor_is_detected() {
     let disk = SimDisk::new(13);
     let mut log = open(&disk).unwrap().log;
     let mut index = 0;
@@ -251,20 +251,21 @@ fn data_lost_before_a_successor_that_is_still_empty_are_missed() {
             successor[HEADERS..].fill(0);
             let unsealed = before.read(&first).unwrap();
             before.put(&second, successor);
-            let history = [twin_of(&open(&before.fork(1)).unwrap().restored)];
+            let history = [model_of(&open(&before.fork(1)).unwrap().restored)];
             assert_eq!(history[0].last_index(), index - 1, "the roll alone changes nothing");
             let written = unsealed.chunks(SECTOR).rposition(|sector| sector != [0; SECTOR]);
             let mut lost = unsealed.clone();
             lost[written.unwrap() * SECTOR..].fill(0);
             before.put(&first, lost);
-            let verdict = judge(&before, &history, "a sector lost between successor and seal");
+            let verdict =
+                open_and_classify(&before, &history, "a sector lost between successor and seal");
             assert_eq!(verdict, Verdict::Limping);
         }
     }
 }
 
 #[test]
-fn an_older_copy_of_a_sealed_segment_does_not_pass() {
+fn stale_copy_of_sealed_segment_is_detected() {
     let disk = SimDisk::new(9);
     let mut log = open(&disk).unwrap().log;
     let mut older = None;
@@ -277,18 +278,18 @@ fn an_older_copy_of_a_sealed_segment_does_not_pass() {
         }
     }
     log.close().unwrap();
-    let history = [twin_of(&open(&disk.fork(0)).unwrap().restored)];
+    let history = [model_of(&open(&disk.fork(0)).unwrap().restored)];
     let (name, bytes) = older.unwrap();
     assert_eq!(segments(&disk)[0], name);
     disk.put(&name, bytes);
-    assert_eq!(judge(&disk, &history, "an older copy"), Verdict::Limping);
+    assert_eq!(open_and_classify(&disk, &history, "an older copy"), Verdict::Limping);
 }
 
 /// Two directories have the same history, and one of them continues. After its end, the other has a
 /// sector recycled from the first. That sector must prove nothing: neither that something was
 /// durable nor how the log ended. Only the random number of the segment distinguishes it.
 #[test]
-fn a_recycled_sector_of_another_directory_says_nothing() {
+fn recycled_sector_from_other_directory_is_ignored() {
     let written = |seed: u64, entries: u64| {
         let disk = SimDisk::new(seed);
         let mut log = open(&disk).unwrap().log;
@@ -301,7 +302,7 @@ fn a_recycled_sector_of_another_directory_says_nothing() {
         disk
     };
     let (disk, other) = (written(1, 3), written(2, 5));
-    let history = [twin_of(&open(&disk.fork(1)).unwrap().restored)];
+    let history = [model_of(&open(&disk.fork(1)).unwrap().restored)];
     let name = segments(&disk)[0].clone();
     assert_eq!(segments(&other), segments(&disk));
     let used = |disk: &SimDisk| {
@@ -314,31 +315,31 @@ fn a_recycled_sector_of_another_directory_says_nothing() {
     let mut content = disk.read(&name).unwrap();
     content[at..at + SECTOR].copy_from_slice(&recycled);
     disk.put(&name, content);
-    let verdict = judge(&disk, &history, "a recycled sector behind the end");
+    let verdict = open_and_classify(&disk, &history, "a recycled sector behind the end");
     assert_eq!(verdict, Verdict::Same);
 }
 
 #[test]
-fn segments_cut_short_or_made_longer_are_harmless_or_refused() {
-    let (disk, history) = directory(10, 24, true);
+fn resized_segment_is_harmless_or_rejected() {
+    let (disk, history) = build_directory(10, 24, true);
     for name in segments(&disk) {
         let bytes = disk.read(&name).unwrap();
         for length in (0..bytes.len()).step_by(256) {
             let copy = disk.fork(0);
             copy.put(&name, bytes[..length].to_vec());
-            judge(&copy, &history, &format!("{name} cut to {length}"));
+            open_and_classify(&copy, &history, &format!("{name} cut to {length}"));
         }
         for (more, fill) in [(4096, 0), (4096, 1), (100, 0)] {
             let copy = disk.fork(0);
             copy.put(&name, [bytes.clone(), vec![fill; more]].concat());
-            judge(&copy, &history, &format!("{name} with {more} more bytes of {fill}"));
+            open_and_classify(&copy, &history, &format!("{name} with {more} more bytes of {fill}"));
         }
     }
 }
 
 #[test]
-fn one_damaged_copy_of_the_identity_is_repaired() {
-    let (disk, history) = directory(11, 10, true);
+fn single_damaged_identity_copy_is_repaired() {
+    let (disk, history) = build_directory(11, 10, true);
     let intact = disk.read("IDENTITY").unwrap();
     for half in [0, 4096] {
         let mut damaged = intact.clone();
@@ -346,20 +347,20 @@ fn one_damaged_copy_of_the_identity_is_repaired() {
         disk.put("IDENTITY", damaged);
         let opened = open(&disk).unwrap();
         assert!(opened.report.identity_repaired);
-        assert_eq!(Some(&twin_of(&opened.restored)), history.last());
+        assert_eq!(Some(&model_of(&opened.restored)), history.last());
         assert_eq!(disk.read("IDENTITY").unwrap(), intact);
     }
     disk.put("IDENTITY", vec![0; 8192]);
-    refused(&disk, "both copies damaged");
+    assert_rejected(&disk, "both copies damaged");
 }
 
 #[test]
-fn the_message_says_where_what_and_what_to_do() {
+fn corruption_error_gives_location_cause_and_advice() {
     let damaged = |members: &[u64], all_of_it: bool| {
         let disk = SimDisk::new(12);
-        let config = with(config(), |it| it.membership = crate::support::members(members));
+        let config = configure(config(), |it| it.membership = crate::support::members(members));
         let open = |accept_data_loss| {
-            let config = with(config.clone(), |it| it.accept_data_loss = accept_data_loss);
+            let config = configure(config.clone(), |it| it.accept_data_loss = accept_data_loss);
             Log::open(Arc::new(disk.for_this_life()), &config)
         };
         let mut log = open(false).unwrap().log;
@@ -410,11 +411,11 @@ fn the_message_says_where_what_and_what_to_do() {
 }
 
 #[test]
-fn who_accepts_a_loss_keeps_what_is_whole_behind_the_damage_aside() {
+fn accepted_data_loss_quarantines_later_intact_segments() {
     let disk = SimDisk::new(13);
     let open_on = |disk: &SimDisk, accept_data_loss| {
         let membership = crate::support::members(&[1]);
-        let config = with(config(), |it| {
+        let config = configure(config(), |it| {
             it.membership = membership;
             it.accept_data_loss = accept_data_loss;
         });
@@ -491,7 +492,7 @@ proptest! {
         damages in prop::collection::vec(
             (any::<u32>(), any::<u16>(), 1..700_usize, any::<u64>()), 1..4),
     ) {
-        let (disk, history) = directory(100 + seed, 16, true);
+        let (disk, history) = build_directory(100 + seed, 16, true);
         let names = disk.names();
         for (file, at, length, content) in damages {
             let name = &names[file as usize % names.len()];
@@ -502,15 +503,15 @@ proptest! {
             bytes[at..end].fill_with(|| content.next() as u8);
             disk.put(name, bytes);
         }
-        judge(&disk, &history, "damage");
+        open_and_classify(&disk, &history, "damage");
     }
 }
 
 /// If a medium fails at single places, that is normal damage: other nodes can repair it, and the
 /// node can start. If it fails everywhere, the node cannot.
 #[test]
-fn a_sector_that_cannot_be_read_is_damaged_like_any_other() {
-    let (disk, history) = directory(12, 16, true);
+fn unreadable_sector_is_treated_as_corruption() {
+    let (disk, history) = build_directory(12, 16, true);
     let mut limping = 0;
     let files = segments(&disk).into_iter().chain(["IDENTITY".to_owned()]);
     for name in files {
@@ -519,7 +520,7 @@ fn a_sector_that_cannot_be_read_is_damaged_like_any_other() {
             let verdict = |damage: &Damage| {
                 let fork = disk.fork(sector);
                 fork.damage(&name, damage);
-                judge(&fork, &history, &format!("{name}: {damage:?}"))
+                open_and_classify(&fork, &history, &format!("{name}: {damage:?}"))
             };
             let unreadable = verdict(&Damage::Unreadable { sector });
             let (at, bytes) = (sector * SECTOR as u64, SECTOR as u64);

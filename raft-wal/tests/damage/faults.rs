@@ -3,8 +3,10 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
-use crate::support::between::{Between, Meddler};
-use crate::support::history::{HEADERS, after_power_cut, append, cast, log_of, segments};
+use crate::support::history::{
+    HEADERS, after_power_cut, append, log_with_entries, persist_vote, segments,
+};
+use crate::support::hooks::{DiskHooks, HookedDisk};
 use crate::support::model::Model;
 use crate::support::snapshots::{CLUSTER, base, content};
 use crate::support::{Random, command, config, open};
@@ -13,14 +15,14 @@ use raft_wal::sim::{Damage, Fault, FaultRule, Operation, SimDisk};
 use raft_wal::{Log, OpenErrorKind, WalError};
 
 /// A directory with segments and snapshots, and its content.
-fn directory(seed: u64) -> (SimDisk, Restored) {
+fn build_directory(seed: u64) -> (SimDisk, Restored) {
     let disk = SimDisk::new(seed);
     let (mut random, mut model) = (Random(seed), Model::new());
     let mut log = open(&disk).unwrap().log;
-    while log.snapshots().held().is_empty() || model.now().compacted.0 == 0 {
-        model.act(&mut log, &mut random).unwrap();
+    while log.snapshots().held().is_empty() || model.current_state().compacted.0 == 0 {
+        model.random_action(&mut log, &mut random).unwrap();
     }
-    (0..10).for_each(|_| model.act(&mut log, &mut random).unwrap());
+    (0..10).for_each(|_| model.random_action(&mut log, &mut random).unwrap());
     log.close().unwrap();
     disk.restart();
     let restored = open(&disk.fork(seed)).unwrap().restored;
@@ -33,9 +35,9 @@ fn contents(disk: &SimDisk) -> BTreeMap<String, Vec<u8>> {
 
 /// A file that cannot be read now does not count as empty, missing or damaged.
 #[test]
-fn a_read_error_anywhere_ends_the_opening_and_changes_nothing() {
+fn read_error_fails_open_and_changes_nothing() {
     for seed in 0..4 {
-        let (disk, restored) = directory(seed);
+        let (disk, restored) = build_directory(seed);
         let before = contents(&disk);
         let mut places = 0;
         for place in 0.. {
@@ -69,7 +71,7 @@ fn a_read_error_anywhere_ends_the_opening_and_changes_nothing() {
 
 /// After the first failure the log reports it once, and refuses all further writes.
 #[test]
-fn after_any_failure_the_log_takes_nothing() {
+fn failed_log_rejects_further_writes() {
     for operation in [Operation::Write, Operation::Sync] {
         let disk = SimDisk::new(1);
         let mut log = open(&disk).unwrap().log;
@@ -92,7 +94,7 @@ fn after_any_failure_the_log_takes_nothing() {
 
 /// A failed spare matters only when it is needed, and then the log tries once more.
 #[test]
-fn a_spare_that_fails_is_not_missed() {
+fn failed_preallocation_is_retried_at_roll() {
     let disk = SimDisk::new(1);
     let mut log = open(&disk).unwrap().log;
     for index in 1..=40 {
@@ -112,9 +114,9 @@ fn a_spare_that_fails_is_not_missed() {
 }
 
 /// Reads or writes nothing, and reports that.
-struct Idle(Operation);
+struct ZeroLengthIo(Operation);
 
-impl Meddler for Idle {
+impl DiskHooks for ZeroLengthIo {
     fn read(&self) -> Option<usize> {
         (self.0 == Operation::Read).then_some(0)
     }
@@ -126,10 +128,10 @@ impl Meddler for Idle {
 
 /// Otherwise the log would retry forever, or treat a file as shorter than it is.
 #[test]
-fn a_disk_that_does_nothing_has_failed() {
-    let (disk, restored) = directory(1);
+fn zero_length_read_or_write_is_disk_failure() {
+    let (disk, restored) = build_directory(1);
     for operation in [Operation::Read, Operation::Write] {
-        let idle = Between::on(&disk, Arc::new(Idle(operation)));
+        let idle = HookedDisk::wrap(&disk, Arc::new(ZeroLengthIo(operation)));
         let error = Log::open(idle, &config()).map(drop).unwrap_err();
         assert!(error.is_disk_failure(), "{error}");
         disk.restart();
@@ -139,9 +141,9 @@ fn a_disk_that_does_nothing_has_failed() {
 
 /// An action that runs as soon as a segment has its name.
 #[derive(Default)]
-struct Meanwhile(Mutex<Option<Box<dyn FnOnce() + Send>>>);
+struct AfterRenameHook(Mutex<Option<Box<dyn FnOnce() + Send>>>);
 
-impl Meddler for Meanwhile {
+impl DiskHooks for AfterRenameHook {
     fn renamed(&self, to: &str) {
         let meddle = self.0.lock().unwrap().take_if(|_| to.starts_with("segment-"));
         if let Some(meddle) = meddle {
@@ -153,14 +155,14 @@ impl Meddler for Meanwhile {
 /// The sync of the directory fails for the thread that takes a snapshot, and only that thread gets
 /// the error. The next sync, for the log, succeeds and proves nothing.
 #[test]
-fn a_failed_sync_of_the_directory_counts_for_whoever_it_was_not_told() {
+fn directory_sync_failure_on_other_thread_fails_log() {
     let mut refused = 0;
     for seed in 0..20 {
         let disk = SimDisk::new(seed);
-        let meanwhile = Arc::new(Meanwhile::default());
-        let between = Between::on(&disk, Arc::clone(&meanwhile));
+        let meanwhile = Arc::new(AfterRenameHook::default());
+        let between = HookedDisk::wrap(&disk, Arc::clone(&meanwhile));
         let mut log = Log::open(between, &config()).unwrap().log;
-        cast(&mut log, 2);
+        persist_vote(&mut log, 2);
         append(&mut log, 2, 1..=2);
         let mut writer = log.snapshots().create(base(CLUSTER, 1)).unwrap();
         writer.write(&content(1)).unwrap();
@@ -186,11 +188,11 @@ fn a_failed_sync_of_the_directory_counts_for_whoever_it_was_not_told() {
 
 /// If the log cannot remove a file, it has failed, unless the disk is only full.
 #[test]
-fn an_error_of_the_disk_while_a_log_is_compacted_ends_it() {
+fn disk_error_during_compaction_fails_log() {
     for (fault, goes_on) in [(Fault::Error, false), (Fault::Full, true)] {
         let disk = SimDisk::new(1);
         let mut log = open(&disk).unwrap().log;
-        cast(&mut log, 2);
+        persist_vote(&mut log, 2);
         append(&mut log, 2, 1..=30);
         for index in [15, 25] {
             let mut writer = log.snapshots().create(base(CLUSTER, index)).unwrap();
@@ -206,11 +208,11 @@ fn an_error_of_the_disk_while_a_log_is_compacted_ends_it() {
 
 /// A base with another term is not in the log, even if it has the index of the current base.
 #[test]
-fn a_compaction_up_to_what_is_not_in_the_log_is_refused() {
+fn compaction_to_unknown_base_is_rejected() {
     for index in [10, 20, 31] {
         let disk = SimDisk::new(1);
         let mut log = open(&disk).unwrap().log;
-        cast(&mut log, 2);
+        persist_vote(&mut log, 2);
         append(&mut log, 2, 1..=30);
         log.compact(&base(CLUSTER, 10)).unwrap();
         log.compact(&base(CLUSTER, 10)).unwrap();
@@ -224,8 +226,8 @@ fn a_compaction_up_to_what_is_not_in_the_log_is_refused() {
 
 /// The sector is unreadable, and the system interrupts each read.
 #[test]
-fn an_interruption_behind_a_sector_that_cannot_be_read_is_no_failure() {
-    let (disk, log) = log_of(30);
+fn interrupted_read_of_bad_sector_is_retried() {
+    let (disk, log) = log_with_entries(30);
     log.close().unwrap();
     disk.restart();
     let name = &segments(&disk)[1];
@@ -246,8 +248,8 @@ fn an_interruption_behind_a_sector_that_cannot_be_read_is_no_failure() {
 
 /// The file itself looks intact: only the next one shows that more was written.
 #[test]
-fn a_segment_that_ends_too_early_is_told_by_the_one_behind_it() {
-    let (disk, log) = log_of(30);
+fn lost_segment_tail_is_detected_by_successor() {
+    let (disk, log) = log_with_entries(30);
     log.close().unwrap();
     disk.restart();
     let name = &segments(&disk)[1];

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use crate::support::life::{Life, inspector};
-use crate::support::{Random, Twin, command, config, members, node, open, twin_of, with};
+use crate::support::workload::{Workload, inspector};
+use crate::support::{LogModel, Random, command, config, configure, members, model_of, node, open};
 use raft_core::{
     Entry, HardState, LogIndex, LogPosition, Membership, Payload, Term, Timestamp, Write,
 };
@@ -13,9 +13,9 @@ use raft_wal::sim::{Damage, SimDisk};
 use raft_wal::{FORMAT_VERSION, OpenError};
 
 #[test]
-fn identity_segments_and_snapshots_are_told() {
-    let life = Life { seed: 3, acts: 30, closed: true, alone: false };
-    let disk = life.disk();
+fn inspection_lists_identity_segments_and_snapshots() {
+    let life = Workload { seed: 3, acts: 30, closed: true, alone: false };
+    let disk = life.build_disk();
     let inspection = inspector(&disk).inspect().unwrap();
     assert!(inspection.is_sound() && inspection.damages.is_empty(), "{inspection:#?}");
     let identity = inspection.identity.unwrap();
@@ -58,9 +58,9 @@ fn identity_segments_and_snapshots_are_told() {
 }
 
 #[test]
-fn damage_is_located_and_copies_are_counted() {
-    let life = Life { seed: 5, acts: 12, closed: true, alone: true };
-    let disk = life.disk();
+fn inspection_locates_damage_and_counts_header_copies() {
+    let life = Workload { seed: 5, acts: 12, closed: true, alone: true };
+    let disk = life.build_disk();
     let names = disk.names();
     let first = names.iter().find(|name| name.starts_with("segment-")).unwrap();
     let content = disk.read(first).unwrap();
@@ -97,8 +97,8 @@ fn damage_is_located_and_copies_are_counted() {
 }
 
 #[test]
-fn a_file_that_cannot_be_read_does_not_hide_the_others() {
-    let disk = Life { seed: 3, acts: 30, closed: true, alone: false }.disk();
+fn unreadable_file_does_not_hide_other_files() {
+    let disk = Workload { seed: 3, acts: 30, closed: true, alone: false }.build_disk();
     let segments: Vec<_> =
         disk.names().into_iter().filter(|name| name.starts_with("segment-")).collect();
     // These are too many sectors for a single bad place.
@@ -119,8 +119,8 @@ fn a_file_that_cannot_be_read_does_not_hide_the_others() {
 
 /// One copy of the identity is enough. Without both, the owner of the directory is unknown.
 #[test]
-fn an_identity_is_damaged_if_both_of_its_copies_are() {
-    let disk = Life { seed: 5, acts: 12, closed: true, alone: true }.disk();
+fn identity_is_damaged_only_if_both_copies_are() {
+    let disk = Workload { seed: 5, acts: 12, closed: true, alone: true }.build_disk();
     for (at, whole) in [(100, true), (4096 + 100, false)] {
         assert!(disk.damage("IDENTITY", &Damage::FlipBit { at, bit: 0 }));
         let inspection = inspector(&disk).inspect().unwrap();
@@ -142,7 +142,7 @@ fn an_identity_is_damaged_if_both_of_its_copies_are() {
 
 /// The last change of members counts, even if no segment header has it yet.
 #[test]
-fn the_members_are_those_at_the_end_of_the_log() {
+fn inspection_reports_latest_membership() {
     let disk = SimDisk::new(1);
     let mut log = open(&disk).unwrap().log;
     let vote = HardState { term: Term(3), voted_for: Some(node(1)) };
@@ -163,8 +163,8 @@ fn the_members_are_those_at_the_end_of_the_log() {
 
 /// Damage at the offset of a record is reported for that record.
 #[test]
-fn a_record_stands_where_it_is_said_to_stand() {
-    let disk = Life { seed: 5, acts: 12, closed: true, alone: true }.disk();
+fn reported_record_offsets_match_file() {
+    let disk = Workload { seed: 5, acts: 12, closed: true, alone: true }.build_disk();
     let content = inspector(&disk).segments().unwrap().next().unwrap().unwrap();
     let name = content.summary.name.clone();
     let mut offset_before = 0;
@@ -196,11 +196,11 @@ fn a_record_stands_where_it_is_said_to_stand() {
 
 /// The records lead to the same state that a start restores.
 #[test]
-fn the_records_are_those_of_the_log() {
+fn inspected_records_replay_to_restored_state() {
     for seed in 0..20 {
         let disk = SimDisk::new(seed);
         let mut random = Random(seed);
-        let mut twin = Twin::default();
+        let mut twin = LogModel::default();
         let mut log = open(&disk).unwrap().log;
         for _ in 0..40 {
             let write = twin.random_write(&mut random);
@@ -210,7 +210,7 @@ fn the_records_are_those_of_the_log() {
         }
         log.close().unwrap();
         disk.restart();
-        let mut told = Twin::default();
+        let mut told = LogModel::default();
         let mut last_offset = (0, 0);
         for content in inspector(&disk).segments().unwrap() {
             let content = content.unwrap();
@@ -229,13 +229,13 @@ fn the_records_are_those_of_the_log() {
             }
             assert_eq!(count, records, "seed {seed}");
         }
-        assert_eq!(told, twin_of(&open(&disk).unwrap().restored), "seed {seed}");
+        assert_eq!(told, model_of(&open(&disk).unwrap().restored), "seed {seed}");
         assert_eq!(told, twin, "seed {seed}");
     }
 }
 
 #[test]
-fn records_are_told_in_the_notation_of_the_core() {
+fn records_display_in_core_notation() {
     let entry = Entry {
         index: LogIndex(5),
         term: Term(3),
@@ -259,8 +259,8 @@ fn records_are_told_in_the_notation_of_the_core() {
 }
 
 #[test]
-fn reading_is_watched_byte_for_byte() {
-    let disk = Life { seed: 3, acts: 30, closed: true, alone: false }.disk();
+fn progress_callback_counts_every_byte_read() {
+    let disk = Workload { seed: 3, acts: 30, closed: true, alone: false }.build_disk();
     let read = Arc::new(AtomicU64::new(0));
     let counter = Arc::clone(&read);
     let watched = inspector(&disk).watched_by(move |bytes| {
@@ -273,13 +273,13 @@ fn reading_is_watched_byte_for_byte() {
 }
 
 #[test]
-fn a_real_directory_in_use_is_refused_and_one_that_is_looked_at_starts_all_the_same() {
+fn inspector_rejects_live_directory_but_never_blocks_start() {
     let parent = tempfile::tempdir().unwrap();
     let dir = parent.path().join("n1");
     let missing = Inspector::open(&dir).err().unwrap();
     assert!(missing.is_disk_failure(), "{missing}");
     assert!(!dir.exists(), "looking creates nothing");
-    let config = with(config(), |it| it.dir = dir.clone());
+    let config = configure(config(), |it| it.dir = dir.clone());
     let wal = raft_wal::Wal::open(config.clone(), |_| {}).unwrap().wal;
     let in_use = Inspector::open(&dir).err().unwrap();
     assert!(matches!(in_use, OpenError::Locked { .. }), "{in_use}");
@@ -319,8 +319,8 @@ fn a_real_directory_in_use_is_refused_and_one_that_is_looked_at_starts_all_the_s
 
 /// Without the identity, either copy of a segment header identifies the directory.
 #[test]
-fn segments_are_told_without_the_identity() {
-    let disk = Life { seed: 3, acts: 30, closed: true, alone: false }.disk();
+fn segments_are_listed_without_identity_file() {
+    let disk = Workload { seed: 3, acts: 30, closed: true, alone: false }.build_disk();
     assert!(disk.take("IDENTITY"));
     for copies in [2, 1] {
         let inspector = inspector(&disk);

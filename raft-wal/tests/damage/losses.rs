@@ -3,18 +3,18 @@
 use std::sync::Arc;
 
 use crate::support::history::{
-    HEADERS, after_power_cut, append, cast, entries_behind, log_of, reopen, scrub,
-    scrub_and_rewrite, segments, spoil, vote,
+    HEADERS, after_power_cut, append, corrupt_file, entries_after, log_with_entries, persist_vote,
+    reopen, scrub_and_rewrite, scrub_until_damage, segments, vote,
 };
 use crate::support::snapshots::{ALONE, CLUSTER, base, content};
-use crate::support::{config, members, open, with};
+use crate::support::{config, configure, members, open};
 use raft_core::{Incarnation, LogIndex, LogPosition, Term};
 use raft_wal::sim::{Damage, Fault, SimDisk};
 use raft_wal::{Log, OpenedLog, Repair};
 
 /// A log that lost everything after its second segment, and has been filled up again since.
-fn limping(closed: bool) -> (SimDisk, Log, LogPosition) {
-    let (disk, log) = log_of(30);
+fn log_after_loss(closed: bool) -> (SimDisk, Log, LogPosition) {
+    let (disk, log) = log_with_entries(30);
     if closed {
         log.close().unwrap();
     }
@@ -31,15 +31,15 @@ fn limping(closed: bool) -> (SimDisk, Log, LogPosition) {
 }
 
 #[test]
-fn what_a_loss_left_behind_outlives_the_rewriting_of_an_older_segment() {
+fn loss_record_survives_rewrite_of_older_segment() {
     for (closed, damaged) in [(true, 0), (true, 1), (false, 1)] {
-        let (disk, mut log, lost) = limping(closed);
+        let (disk, mut log, lost) = log_after_loss(closed);
         let name = segments(&disk)[damaged].clone();
         assert!(disk.damage(&name, &Damage::FlipBit { at: HEADERS + 100, bit: 1 }));
         assert_eq!(scrub_and_rewrite(&mut log, &disk, 29), 1);
         for _ in 0..2 {
             let restored = reopen(&disk).restored;
-            assert_eq!(restored.entries, entries_behind(LogIndex(0), 29));
+            assert_eq!(restored.entries, entries_after(LogIndex(0), 29));
             assert_eq!((restored.lost, restored.incarnation), (lost, Incarnation(1)), "{damaged}");
         }
     }
@@ -47,21 +47,21 @@ fn what_a_loss_left_behind_outlives_the_rewriting_of_an_older_segment() {
 
 /// The log keeps the record of its losses when a segment from before the loss is written again.
 #[test]
-fn a_limping_node_still_limps_after_a_segment_was_written_again() {
-    let (disk, log) = log_of(60);
+fn degraded_node_stays_degraded_after_rewrite() {
+    let (disk, log) = log_with_entries(60);
     log.close().unwrap();
     disk.restart();
     // The last segment but one has entries; the vote is in the last one.
     let names = segments(&disk);
-    spoil(&disk, &names[names.len() - 2]);
+    corrupt_file(&disk, &names[names.len() - 2]);
     let OpenedLog { mut log, restored, .. } = open(&disk).unwrap();
     let lost = LogPosition::new(Term(2), LogIndex(60));
     assert_eq!((restored.lost, restored.incarnation), (lost, Incarnation(1)));
     let kept = restored.entries;
     assert!(kept.len() > 20 && kept.len() < 59, "{}", kept.len());
 
-    spoil(&disk, &segments(&disk)[1]);
-    let Repair::Entries { after } = scrub(&mut log) else { panic!("it is needed") };
+    corrupt_file(&disk, &segments(&disk)[1]);
+    let Repair::Entries { after } = scrub_until_damage(&mut log) else { panic!("it is needed") };
     assert!(after > LogIndex(0));
     let wanted: Vec<_> = kept.iter().filter(|it| it.index > after).cloned().collect();
     log.rewrite(&wanted).unwrap();
@@ -72,8 +72,8 @@ fn a_limping_node_still_limps_after_a_segment_was_written_again() {
 
 /// The incarnation grows again, and the log keeps the later of the two losses.
 #[test]
-fn a_second_loss_is_added_to_the_first() {
-    let (disk, log, lost) = limping(true);
+fn second_loss_extends_loss_record() {
+    let (disk, log, lost) = log_after_loss(true);
     log.close().unwrap();
     let damaged = segments(&disk)[3].clone();
     assert!(disk.damage(&damaged, &Damage::FlipBit { at: HEADERS + 100, bit: 1 }));
@@ -96,8 +96,8 @@ fn a_second_loss_is_added_to_the_first() {
 }
 
 #[test]
-fn what_a_loss_left_behind_outlives_rolls_snapshots_and_compaction() {
-    let (disk, mut log, lost) = limping(true);
+fn loss_record_survives_rolls_snapshots_and_compaction() {
+    let (disk, mut log, lost) = log_after_loss(true);
     for index in 30..=60 {
         append(&mut log, 2, index..=index);
         if index % 10 == 0 {
@@ -110,7 +110,7 @@ fn what_a_loss_left_behind_outlives_rolls_snapshots_and_compaction() {
     for _ in 0..2 {
         let restored = reopen(&disk).restored;
         assert_eq!((restored.lost, restored.incarnation), (lost, Incarnation(1)));
-        assert_eq!(restored.entries, entries_behind(LogIndex(57), 60));
+        assert_eq!(restored.entries, entries_after(LogIndex(57), 60));
     }
     // The last segment alone, with a snapshot before it, has the record too.
     for name in segments(&disk).iter().rev().skip(1) {
@@ -122,15 +122,15 @@ fn what_a_loss_left_behind_outlives_rolls_snapshots_and_compaction() {
 
 /// Directories that start limping: without a segment in the middle, without a part of the last one,
 /// without any snapshot.
-fn damaged() -> Vec<SimDisk> {
+fn damaged_disks() -> Vec<SimDisk> {
     let spoil = |disk: &SimDisk, name: &str| {
         assert!(disk.damage(name, &Damage::FlipBit { at: HEADERS + 700, bit: 1 }));
     };
-    let middle = log_of(30).0;
+    let middle = log_with_entries(30).0;
     spoil(&middle, &segments(&middle)[2]);
-    let last = log_of(31).0;
+    let last = log_with_entries(31).0;
     spoil(&last, segments(&last).last().unwrap());
-    let (snapshots, mut log) = log_of(30);
+    let (snapshots, mut log) = log_with_entries(30);
     for index in [14, 28] {
         log.snapshots().create(base(CLUSTER, index)).unwrap().finish().unwrap();
         log.compact(&base(CLUSTER, index)).unwrap();
@@ -143,8 +143,8 @@ fn damaged() -> Vec<SimDisk> {
 /// Cuts the power or fails an operation anywhere during the repair of a damaged directory. The next
 /// start records the same loss, neither none nor two.
 #[test]
-fn a_repair_that_is_cut_short_comes_to_the_same() {
-    for (n, disk) in damaged().into_iter().enumerate() {
+fn interrupted_repair_reaches_same_result() {
+    for (n, disk) in damaged_disks().into_iter().enumerate() {
         disk.restart();
         let OpenedLog { restored, report, .. } = open(&disk.fork(1)).unwrap();
         assert!(report.limping && restored.lost.index.0 >= 30, "{n}: {report:?}");
@@ -181,14 +181,14 @@ fn a_repair_that_is_cut_short_comes_to_the_same() {
 
 /// The only voter refuses to start after a loss, but entries in its snapshot are not lost.
 #[test]
-fn nothing_is_lost_if_the_snapshot_holds_all_that_the_log_did() {
+fn damage_fully_covered_by_snapshot_is_no_loss() {
     let disk = SimDisk::new(9);
     let open = || {
-        let config = with(config(), |it| it.membership = members(ALONE));
+        let config = configure(config(), |it| it.membership = members(ALONE));
         Log::open(Arc::new(disk.for_this_life()), &config)
     };
     let mut log = open().unwrap().log;
-    cast(&mut log, 2);
+    persist_vote(&mut log, 2);
     append(&mut log, 2, 1..=30);
     let base = base(ALONE, 30);
     let mut writer = log.snapshots().create(base.clone()).unwrap();
@@ -197,7 +197,7 @@ fn nothing_is_lost_if_the_snapshot_holds_all_that_the_log_did() {
     log.close().unwrap();
     disk.restart();
     let names = segments(&disk);
-    spoil(&disk, &names[names.len() - 1]);
+    corrupt_file(&disk, &names[names.len() - 1]);
     let OpenedLog { restored, report, .. } = open().unwrap();
     assert_eq!((restored.base, restored.snapshot), (base, Some(snapshot)));
     assert_eq!((restored.lost, restored.incarnation), (LogPosition::ZERO, Incarnation(0)));
@@ -208,15 +208,15 @@ fn nothing_is_lost_if_the_snapshot_holds_all_that_the_log_did() {
 /// Other nodes accept a node that returns with a new directory, even if its old one had been
 /// repaired.
 #[test]
-fn a_new_directory_begins_with_the_incarnation_that_it_is_told_and_keeps_it() {
+fn new_directory_keeps_configured_first_incarnation() {
     let disk = SimDisk::new(3);
     let open = |first| {
-        let config = with(config(), |it| it.first_incarnation = Incarnation(first));
+        let config = configure(config(), |it| it.first_incarnation = Incarnation(first));
         Log::open(Arc::new(disk.for_this_life()), &config).unwrap()
     };
     let OpenedLog { mut log, restored, .. } = open(1_000);
     assert_eq!(restored.incarnation, Incarnation(1_000));
-    cast(&mut log, 2);
+    persist_vote(&mut log, 2);
     append(&mut log, 2, 1..=30);
     log.close().unwrap();
     disk.restart();
@@ -224,6 +224,6 @@ fn a_new_directory_begins_with_the_incarnation_that_it_is_told_and_keeps_it() {
     assert_eq!(restored.incarnation, Incarnation(1_000), "it is not new any more");
     drop(log);
     disk.restart();
-    spoil(&disk, &segments(&disk)[2]);
+    corrupt_file(&disk, &segments(&disk)[2]);
     assert_eq!(open(2_000).restored.incarnation, Incarnation(1_001));
 }

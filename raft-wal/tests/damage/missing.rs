@@ -10,10 +10,10 @@ use raft_core::{
 use raft_wal::{Completion, SharedDisk, Wal, WalError};
 use tempfile::TempDir;
 
-use crate::support::{PATIENCE, config, members, with};
+use crate::support::{TIMEOUT, config, configure, members};
 
 /// A log with several segments and a snapshot.
-struct Running {
+struct RunningWal {
     wal: Wal,
     completions: Receiver<Completion>,
     last: u64,
@@ -22,11 +22,11 @@ struct Running {
     _parent: TempDir,
 }
 
-impl Running {
+impl RunningWal {
     fn start(is_shared: bool) -> Self {
         let parent = tempfile::tempdir().unwrap();
         let dir = parent.path().join("log");
-        let config = with(config(), |it| it.dir.clone_from(&dir));
+        let config = configure(config(), |it| it.dir.clone_from(&dir));
         let (tell, completions) = channel();
         let tell = move |completion| drop(tell.send(completion));
         let shared = is_shared.then(|| SharedDisk::open(&dir).unwrap());
@@ -39,11 +39,11 @@ impl Running {
         while files(&running.dir, "segment-").len() < 3 {
             assert!(matches!(running.write(), Completion::Durable(_)));
         }
-        running.snapshot(1);
+        running.take_snapshot(1);
         running
     }
 
-    fn snapshot(&self, index: u64) -> Snapshot {
+    fn take_snapshot(&self, index: u64) -> Snapshot {
         let position = LogPosition::new(Term(0), LogIndex(index));
         let base = LogBase { position, ..LogBase::initial(members(&[1, 2, 3])) };
         self.wal.snapshots().create(base).unwrap().finish().unwrap()
@@ -64,7 +64,7 @@ impl Running {
         let (index, term, timestamp) = (LogIndex(self.last), Term(0), Timestamp(0));
         let entry = Entry { index, term, timestamp, payload };
         self.wal.submit(Write::detached(None, None, vec![entry]));
-        self.completions.recv_timeout(PATIENCE).unwrap()
+        self.completions.recv_timeout(TIMEOUT).unwrap()
     }
 }
 
@@ -92,10 +92,10 @@ fn replace_by_copy(dir: &Path) {
     }
 }
 
-type Harm = (&'static str, fn(&Path));
+type FileFault = (&'static str, fn(&Path));
 
 /// Whatever takes the current segment away.
-const OF_CURRENT_SEGMENT: [Harm; 5] = [
+const OF_CURRENT_SEGMENT: [FileFault; 5] = [
     ("deleted", |dir| fs::remove_dir_all(dir).unwrap()),
     ("moved", move_away),
     ("replaced by an empty one", replace_by_empty),
@@ -103,14 +103,14 @@ const OF_CURRENT_SEGMENT: [Harm; 5] = [
     ("current segment", |dir| fs::remove_file(files(dir, "segment-").last().unwrap()).unwrap()),
 ];
 
-const OF_OTHER_FILES: [Harm; 3] = [
+const OF_OTHER_FILES: [FileFault; 3] = [
     // The snapshot may replace the first one.
     ("sealed segment", |dir| fs::remove_file(&files(dir, "segment-")[1]).unwrap()),
     ("snapshot", |dir| fs::remove_file(&files(dir, "snapshot-")[0]).unwrap()),
     ("identity", |dir| fs::remove_file(dir.join("IDENTITY")).unwrap()),
 ];
 
-const JOURNAL: Harm = ("journal", |dir| fs::remove_file(dir.join("JOURNAL")).unwrap());
+const JOURNAL: FileFault = ("journal", |dir| fs::remove_file(dir.join("JOURNAL")).unwrap());
 
 fn assert_missing(what: &str, completion: &Completion) {
     let is_missing = matches!(completion, Completion::Failed(WalError::Missing { .. }));
@@ -118,46 +118,46 @@ fn assert_missing(what: &str, completion: &Completion) {
 }
 
 #[test]
-fn write_after_loss_of_its_file_is_not_acknowledged() {
+fn write_after_file_loss_is_not_acknowledged() {
     let both = OF_CURRENT_SEGMENT.into_iter().flat_map(|harm| [(harm, false), (harm, true)]);
     for ((what, harm), is_shared) in both.chain([(JOURNAL, true)]) {
-        let mut running = Running::start(is_shared);
+        let mut running = RunningWal::start(is_shared);
         harm(&running.dir);
         assert_missing(what, &running.write());
     }
 }
 
 #[test]
-fn idle_log_without_one_of_its_files_fails() {
+fn idle_log_fails_on_missing_file() {
     let harmed = OF_CURRENT_SEGMENT.into_iter().chain(OF_OTHER_FILES).map(|(what, harm)| {
-        let running = Running::start(false);
+        let running = RunningWal::start(false);
         harm(&running.dir);
         (what, running)
     });
     for (what, running) in harmed.collect::<Vec<_>>() {
-        assert_missing(what, &running.completions.recv_timeout(PATIENCE).unwrap());
+        assert_missing(what, &running.completions.recv_timeout(TIMEOUT).unwrap());
     }
 }
 
 #[test]
 fn snapshot_in_deleted_directory_reports_missing_file() {
-    let running = Running::start(false);
+    let running = RunningWal::start(false);
     fs::remove_dir_all(&running.dir).unwrap();
     let created = running.wal.snapshots().create(LogBase::initial(members(&[1])));
     assert!(matches!(created, Err(WalError::Missing { .. })));
 }
 
 #[test]
-fn log_without_files_that_the_newest_snapshot_replaces_goes_on_and_starts_again() {
-    let mut running = Running::start(false);
-    let newest = running.snapshot(running.last);
+fn missing_files_covered_by_snapshot_are_tolerated() {
+    let mut running = RunningWal::start(false);
+    let newest = running.take_snapshot(running.last);
     for prefix in ["snapshot-", "segment-"] {
         fs::remove_file(&files(&running.dir, prefix)[0]).unwrap();
     }
     running.fill_segment();
     running.wal.close().unwrap();
 
-    let config = with(config(), |it| it.dir.clone_from(&running.dir));
+    let config = configure(config(), |it| it.dir.clone_from(&running.dir));
     let opened = Wal::open(config, drop).unwrap();
     assert!(!opened.report.limping);
     assert_eq!(opened.restored.snapshot, Some(newest));
@@ -165,31 +165,31 @@ fn log_without_files_that_the_newest_snapshot_replaces_goes_on_and_starts_again(
 }
 
 #[test]
-fn older_snapshot_without_file_is_not_handed_on() {
-    let running = Running::start(false);
+fn missing_older_snapshot_is_not_served() {
+    let running = RunningWal::start(false);
     let older = running.wal.snapshots().held().remove(0);
-    let newest = running.snapshot(running.last);
+    let newest = running.take_snapshot(running.last);
     fs::remove_file(&files(&running.dir, "snapshot-")[0]).unwrap();
     assert!(running.wal.snapshots().open(older.id()).unwrap().is_none());
     assert_eq!(running.wal.snapshots().held(), [newest]);
 }
 
 #[test]
-fn older_snapshot_without_file_is_replaced_by_the_next() {
+fn missing_older_snapshot_is_replaced_by_next() {
     for is_shared in [false, true] {
-        let mut running = Running::start(is_shared);
-        running.snapshot(running.last);
+        let mut running = RunningWal::start(is_shared);
+        running.take_snapshot(running.last);
         running.write();
         fs::remove_file(&files(&running.dir, "snapshot-")[0]).unwrap();
-        running.snapshot(running.last);
+        running.take_snapshot(running.last);
         running.fill_segment();
         assert_eq!(files(&running.dir, "snapshot-").len(), 2);
     }
 }
 
 #[test]
-fn snapshot_without_its_temporary_file_reports_failed_disk() {
-    let running = Running::start(false);
+fn missing_snapshot_temp_file_reports_disk_failure() {
+    let running = RunningWal::start(false);
     let writer = running.wal.snapshots().create(LogBase::initial(members(&[1]))).unwrap();
     fs::remove_file(&files(&running.dir, "incomplete-")[0]).unwrap();
     let finished = writer.finish();
@@ -197,8 +197,8 @@ fn snapshot_without_its_temporary_file_reports_failed_disk() {
 }
 
 #[test]
-fn snapshot_whose_directory_moves_meanwhile_reports_missing_file() {
-    let running = Running::start(false);
+fn directory_move_during_snapshot_reports_missing_file() {
+    let running = RunningWal::start(false);
     let writer = running.wal.snapshots().create(LogBase::initial(members(&[1]))).unwrap();
     move_away(&running.dir);
     let finished = writer.finish();

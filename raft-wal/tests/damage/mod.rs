@@ -2,10 +2,10 @@
 
 mod blank;
 mod corruption;
+mod degraded;
+mod dry_run;
 mod faults;
-mod foretell;
 mod inspect;
-mod limping;
 mod losses;
 mod missing;
 mod repair;

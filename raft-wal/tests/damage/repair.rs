@@ -3,12 +3,13 @@
 use std::sync::Arc;
 
 use crate::support::history::{
-    HEADERS, after_power_cut, append, cast, cut, entries_behind, log_of, newest_snapshot, reopen,
-    scrub, scrub_all, scrub_and_rewrite, segments, spoil, vote,
+    HEADERS, after_power_cut, append, corrupt_file, entries_after, log_with_entries,
+    newest_snapshot, persist_vote, reopen, scrub_all, scrub_and_rewrite, scrub_until_damage,
+    segments, take_snapshot, vote,
 };
-use crate::support::life::inspector;
 use crate::support::snapshots::{CLUSTER, base, snapshot};
-use crate::support::{command, members, node, open, with};
+use crate::support::workload::inspector;
+use crate::support::{command, configure, members, node, open};
 use raft_core::{
     ChunkOrder, Entry, HardState, LogIndex, LogPosition, Payload, Snapshot, Term, Write,
 };
@@ -17,8 +18,8 @@ use raft_wal::sim::{Damage, Fault, FaultRule, Operation, SimDisk};
 use raft_wal::{Log, OpenedLog, Repair, Scrubbed, WalError};
 
 #[test]
-fn every_sealed_segment_damaged_at_rest_is_found_and_written_again() {
-    let (_, log) = log_of(30);
+fn damage_in_any_sealed_segment_is_found_and_rewritten() {
+    let (_, log) = log_with_entries(30);
     drop(log);
     let header = [100, 4096 + 100, 7].map(|at| Damage::FlipBit { at, bit: 1 });
     let data = [Damage::FlipBit { at: HEADERS + 700, bit: 1 }, Damage::Unreadable { sector: 16 }];
@@ -27,7 +28,7 @@ fn every_sealed_segment_damaged_at_rest_is_found_and_written_again() {
         header.into_iter().chain(data).chain(whole).map(Some).chain([None]).collect();
     for place in 0..4 {
         for kind in &kinds {
-            let (disk, mut log) = log_of(30);
+            let (disk, mut log) = log_with_entries(30);
             let name = segments(&disk)[place].clone();
             match kind {
                 Some(damage) => assert!(disk.damage(&name, damage)),
@@ -39,7 +40,7 @@ fn every_sealed_segment_damaged_at_rest_is_found_and_written_again() {
             assert!(scrub_all(&mut log, &disk).iter().all(|it| it.damage().is_none()), "{context}");
             append(&mut log, 2, 31..=31);
             let OpenedLog { restored, report, .. } = reopen(&disk);
-            assert_eq!(restored.entries, entries_behind(LogIndex(0), 31), "{context}");
+            assert_eq!(restored.entries, entries_after(LogIndex(0), 31), "{context}");
             assert_eq!((report.damage, report.header_copies_damaged), (None, 0), "{context}");
         }
     }
@@ -47,8 +48,8 @@ fn every_sealed_segment_damaged_at_rest_is_found_and_written_again() {
 
 /// The sealed part of a segment that lost its end looks intact by itself.
 #[test]
-fn a_segment_that_ends_too_early_is_found() {
-    let (disk, mut log) = log_of(30);
+fn scrub_finds_lost_segment_tail() {
+    let (disk, mut log) = log_with_entries(30);
     let name = segments(&disk)[1].clone();
     let content = disk.read(&name).unwrap();
     let used = content.chunks(512).rposition(|sector| sector != [0; 512]).unwrap();
@@ -64,8 +65,8 @@ fn a_segment_that_ends_too_early_is_found() {
 
 /// Some segments are needed only by the older snapshot, and one is not needed at all.
 #[test]
-fn what_is_not_needed_is_removed_and_not_repaired() {
-    let (disk, mut log) = log_of(30);
+fn damaged_obsolete_segment_is_removed_not_repaired() {
+    let (disk, mut log) = log_with_entries(30);
     for index in [10, 28] {
         log.snapshots().create(base(CLUSTER, index)).unwrap().finish().unwrap();
         log.compact(&base(CLUSTER, index)).unwrap();
@@ -80,12 +81,12 @@ fn what_is_not_needed_is_removed_and_not_repaired() {
     assert!(segments(&disk).len() < needed_by_older.len());
     assert_eq!(log.scrubbed(damaged[0]).unwrap(), Repair::None, "it is gone already");
     let restored = reopen(&disk).restored;
-    assert_eq!(restored.entries, entries_behind(LogIndex(28), 30));
+    assert_eq!(restored.entries, entries_after(LogIndex(28), 30));
 }
 
 #[test]
-fn a_damaged_snapshot_is_out_of_use() {
-    let (disk, mut log) = log_of(30);
+fn scrub_takes_damaged_snapshot_out_of_use() {
+    let (disk, mut log) = log_with_entries(30);
     for index in [10, 20] {
         log.snapshots().create(base(CLUSTER, index)).unwrap().finish().unwrap();
     }
@@ -106,8 +107,8 @@ fn a_damaged_snapshot_is_out_of_use() {
 }
 
 #[test]
-fn a_whole_snapshot_in_place_of_another_is_found() {
-    let (disk, mut log) = log_of(30);
+fn scrub_finds_snapshot_swapped_for_valid_one() {
+    let (disk, mut log) = log_with_entries(30);
     log.snapshots().create(base(CLUSTER, 10)).unwrap().finish().unwrap();
     let name = "snapshot-00000000000000000002-00000000000000000010";
     let empty = disk.read(name).unwrap();
@@ -123,25 +124,25 @@ fn a_whole_snapshot_in_place_of_another_is_found() {
 /// A snapshot that cannot be sent to a peer must be replaced at once, without waiting for the log
 /// to grow.
 #[test]
-fn a_snapshot_found_damaged_by_a_reader_is_reported_by_the_next_scrub() {
-    let (disk, mut log) = log_of(2);
-    cut(&log, 2);
+fn next_scrub_reports_snapshot_damage_found_by_reader() {
+    let (disk, mut log) = log_with_entries(2);
+    take_snapshot(&log, 2);
     let snapshot = snapshot(2);
-    spoil(&disk, &newest_snapshot(&disk));
+    corrupt_file(&disk, &newest_snapshot(&disk));
     let order =
         ChunkOrder { to: node(2), snapshot: snapshot.id(), offset: 0, bytes_max: snapshot.length };
     assert_eq!(log.snapshots().read_chunk(&order).unwrap(), None);
-    assert_eq!(scrub(&mut log), Repair::Snapshot);
-    assert_eq!(scrub(&mut log), Repair::None, "once is enough");
+    assert_eq!(scrub_until_damage(&mut log), Repair::Snapshot);
+    assert_eq!(scrub_until_damage(&mut log), Repair::None, "once is enough");
     assert_eq!(log.snapshots().held(), []);
 }
 
 #[test]
-fn a_scrub_can_be_given_up_and_has_nothing_to_do_in_a_new_log() {
+fn scrub_is_cancellable_and_idle_in_new_log() {
     let disk = SimDisk::new(1);
     let mut log = open(&disk).unwrap().log;
     assert!(log.next_scrub().is_none());
-    let (disk, mut log) = log_of(30);
+    let (disk, mut log) = log_with_entries(30);
     for index in [10, 20] {
         let mut writer = log.snapshots().create(base(CLUSTER, index)).unwrap();
         writer.write(b"something").unwrap();
@@ -162,15 +163,15 @@ fn a_scrub_can_be_given_up_and_has_nothing_to_do_in_a_new_log() {
 }
 
 #[test]
-fn a_full_disk_puts_a_rewrite_off() {
-    let (disk, mut log) = log_of(30);
+fn full_disk_defers_rewrite() {
+    let (disk, mut log) = log_with_entries(30);
     let second = segments(&disk)[1].clone();
     assert!(disk.damage(&second, &Damage::FlipBit { at: HEADERS + 700, bit: 1 }));
     disk.set_capacity(Some(disk.used_bytes() + 1000));
     let found = scrub_all(&mut log, &disk);
     let damaged = found.iter().find(|it| it.damage().is_some()).unwrap();
     let Repair::Entries { after } = log.scrubbed(damaged).unwrap() else { panic!("not found") };
-    assert!(log.rewrite(&entries_behind(after, 30)).unwrap_err().is_no_space());
+    assert!(log.rewrite(&entries_after(after, 30)).unwrap_err().is_no_space());
     let vote = HardState { term: Term(3), voted_for: None };
     log.append(&[Write::detached(Some(vote), None, Vec::new())]).unwrap();
     disk.set_capacity(None);
@@ -182,8 +183,8 @@ fn a_full_disk_puts_a_rewrite_off() {
 
 /// All entries of the damaged segment were replaced or dropped while the entries were fetched.
 #[test]
-fn entries_that_come_too_late_are_refused_without_harm() {
-    let (disk, mut log) = log_of(30);
+fn rewrite_with_stale_entries_is_rejected_harmlessly() {
+    let (disk, mut log) = log_with_entries(30);
     let damaged = segments(&disk)[2].clone();
     assert!(disk.damage(&damaged, &Damage::FlipBit { at: HEADERS + 100, bit: 1 }));
     let mut repairs = scrub_all(&mut log, &disk).into_iter().map(|it| log.scrubbed(&it).unwrap());
@@ -195,7 +196,7 @@ fn entries_that_come_too_late_are_refused_without_harm() {
     let cut = Write::detached(Some(vote), Some(LogIndex(2)), vec![command(2, 3, 10)]);
     log.append(&[cut]).unwrap();
     log.sync().unwrap();
-    for entries in [entries_behind(after, 30), Vec::new(), vec![command(1, 2, 900)]] {
+    for entries in [entries_after(after, 30), Vec::new(), vec![command(1, 2, 900)]] {
         let refusal = log.rewrite(&entries).unwrap_err();
         assert!(matches!(refusal, WalError::Refused { .. }), "{refusal}");
     }
@@ -209,8 +210,8 @@ fn entries_that_come_too_late_are_refused_without_harm() {
 }
 
 #[test]
-fn entries_that_do_not_fit_a_rewriting_do_no_harm() {
-    let (disk, mut log) = log_of(60);
+fn rewrite_with_mismatched_entries_is_rejected_harmlessly() {
+    let (disk, mut log) = log_with_entries(60);
     let entries = |last| (1..=last).map(|index| command(index, 2, 900)).collect::<Vec<_>>();
     for wrong in [Vec::new(), entries(59), entries(60).split_off(7), {
         let mut entries = entries(60);
@@ -228,14 +229,14 @@ fn entries_that_do_not_fit_a_rewriting_do_no_harm() {
 /// If a rewriting could not remove old segments, an inspection skips them, and the next start
 /// removes them.
 #[test]
-fn what_a_rewriting_could_not_remove_is_told_and_removed_later() {
-    let (disk, mut log) = log_of(30);
+fn rewrite_leftovers_are_listed_and_removed_at_start() {
+    let (disk, mut log) = log_with_entries(30);
     let before = segments(&disk);
     assert_eq!(inspector(&disk).segments().unwrap().replaced(), &[] as &[String]);
-    spoil(&disk, &before[1]);
-    let Repair::Entries { after } = scrub(&mut log) else { panic!("it is needed") };
+    corrupt_file(&disk, &before[1]);
+    let Repair::Entries { after } = scrub_until_damage(&mut log) else { panic!("it is needed") };
     disk.add_fault(FaultRule::new(Fault::Error).on(&[Operation::Remove]).always());
-    assert!(log.rewrite(&entries_behind(after, 30)).is_err());
+    assert!(log.rewrite(&entries_after(after, 30)).is_err());
     drop(log);
     disk.restart();
     let inspector = inspector(&disk);
@@ -253,23 +254,23 @@ fn what_a_rewriting_could_not_remove_is_told_and_removed_later() {
         assert_eq!(file.fate == Fate::Removed, is_replaced, "{file:?}");
     }
     let OpenedLog { restored, .. } = open(&disk).unwrap();
-    assert_eq!(restored.entries, entries_behind(LogIndex(0), 30));
+    assert_eq!(restored.entries, entries_after(LogIndex(0), 30));
     assert!(segments(&disk).iter().all(|name| !replaced.contains(name)));
 }
 
 /// The rewriting begins after a compaction, and has more than one batch.
 #[test]
-fn a_rewrite_begins_behind_what_is_not_needed_any_more() {
+fn rewrite_starts_after_compacted_entries() {
     let disk = SimDisk::new(1);
-    let config = with(crate::support::config(), |it| it.batch_bytes = 3000);
+    let config = configure(crate::support::config(), |it| it.batch_bytes = 3000);
     let open = || Log::open(Arc::new(disk.for_this_life()), &config).unwrap();
     let mut log = open().log;
-    cast(&mut log, 2);
+    persist_vote(&mut log, 2);
     append(&mut log, 2, 1..=30);
     log.snapshots().create(base(CLUSTER, 10)).unwrap().finish().unwrap();
     log.compact(&base(CLUSTER, 10)).unwrap();
-    cast(&mut log, 3);
-    log.rewrite(&entries_behind(LogIndex(10), 30)).unwrap();
+    persist_vote(&mut log, 3);
+    log.rewrite(&entries_after(LogIndex(10), 30)).unwrap();
     assert_eq!(segments(&disk).len(), 1);
     // Each entry has more than 900 bytes, so four fill a batch.
     let written = inspector(&disk).segments().unwrap().next().unwrap().unwrap().summary;
@@ -281,28 +282,30 @@ fn a_rewrite_begins_behind_what_is_not_needed_any_more() {
     disk.crash();
     let OpenedLog { restored, report, .. } = open();
     assert_eq!((restored.hard_state, restored.base), (vote(3), base(CLUSTER, 10)));
-    assert_eq!(restored.entries, entries_behind(LogIndex(10), 31));
+    assert_eq!(restored.entries, entries_after(LogIndex(10), 31));
     assert_eq!(report.damage, None);
 }
 
 /// The newest snapshot is damaged, so the node starts from the previous one, with the log since
 /// then.
 #[test]
-fn what_the_older_snapshot_needs_is_not_taken_for_compacted() {
-    let (disk, mut log) = log_of(90);
-    cut(&log, 10);
-    cut(&log, 50);
+fn rewrite_keeps_entries_needed_by_fallback_snapshot() {
+    let (disk, mut log) = log_with_entries(90);
+    take_snapshot(&log, 10);
+    take_snapshot(&log, 50);
     log.compact(&base(CLUSTER, 50)).unwrap();
     log.close().unwrap();
     disk.restart();
-    spoil(&disk, &newest_snapshot(&disk));
+    corrupt_file(&disk, &newest_snapshot(&disk));
     let OpenedLog { mut log, restored, .. } = open(&disk).unwrap();
     assert_eq!(restored.snapshot, Some(snapshot(10)));
     assert!(restored.base.position.index <= LogIndex(10));
     // This segment has some of the entries between the two snapshots.
     let first = segments(&disk)[0].clone();
-    spoil(&disk, &first);
-    let Repair::Entries { after } = scrub(&mut log) else { panic!("{first} is needed") };
+    corrupt_file(&disk, &first);
+    let Repair::Entries { after } = scrub_until_damage(&mut log) else {
+        panic!("{first} is needed")
+    };
     assert!(after <= LogIndex(10), "{after}");
     let wanted: Vec<_> = restored.entries.iter().filter(|it| it.index > after).cloned().collect();
     log.rewrite(&wanted).unwrap();
@@ -314,18 +317,18 @@ fn what_the_older_snapshot_needs_is_not_taken_for_compacted() {
 
 /// No snapshot replaces the compacted entries, because the newest one is damaged.
 #[test]
-fn nothing_is_dropped_for_a_snapshot_that_was_found_damaged() {
-    let (disk, mut log) = log_of(90);
-    cut(&log, 10);
-    cut(&log, 50);
+fn entries_covered_only_by_damaged_snapshot_are_kept() {
+    let (disk, mut log) = log_with_entries(90);
+    take_snapshot(&log, 10);
+    take_snapshot(&log, 50);
     log.compact(&base(CLUSTER, 50)).unwrap();
-    spoil(&disk, &newest_snapshot(&disk));
+    corrupt_file(&disk, &newest_snapshot(&disk));
     while log.snapshots().held().len() == 2 {
-        scrub(&mut log);
+        scrub_until_damage(&mut log);
     }
     // Only one copy of a header is damaged, so nothing is lost yet.
     assert!(disk.damage(&segments(&disk)[0], &Damage::FlipBit { at: 100, bit: 1 }));
-    let found = scrub(&mut log);
+    let found = scrub_until_damage(&mut log);
     assert_eq!(found, Repair::Snapshot, "that is what has to come first");
     let entries: Vec<_> = (51..=90).map(|index| command(index, 2, 900)).collect();
     drop(log.rewrite(&entries));

@@ -3,19 +3,20 @@
 use std::sync::Arc;
 
 use crate::support::history::{
-    HEADERS, append, cast, cut, entries_behind, log_of, reopen, scrub, segments, spoil, vote,
+    HEADERS, append, corrupt_file, entries_after, log_with_entries, persist_vote, reopen,
+    scrub_until_damage, segments, take_snapshot, vote,
 };
-use crate::support::life::inspector;
 use crate::support::snapshots::{CLUSTER, base};
-use crate::support::{command, config, members, open, with};
+use crate::support::workload::inspector;
+use crate::support::{command, config, configure, members, open};
 use raft_core::{Entry, Incarnation, LogIndex, LogPosition, Payload, Restored, Term, Write};
 use raft_wal::inspect::Inspection;
 use raft_wal::sim::{Damage, Fault, SimDisk};
 use raft_wal::{Damage as Found, Log, OpenError, OpenedLog, RecoveryReport, Repair};
 
 /// A closed log of this many entries, and its segments.
-fn closed(entries: u64) -> (SimDisk, Vec<String>) {
-    let (disk, log) = log_of(entries);
+fn closed_log(entries: u64) -> (SimDisk, Vec<String>) {
+    let (disk, log) = log_with_entries(entries);
     log.close().unwrap();
     disk.restart();
     let names = segments(&disk);
@@ -23,7 +24,7 @@ fn closed(entries: u64) -> (SimDisk, Vec<String>) {
 }
 
 /// The report for a directory with these segments, all of the usual length.
-fn report(segments: &[String], entries: u64) -> RecoveryReport {
+fn expected_report(segments: &[String], entries: u64) -> RecoveryReport {
     let mut report = RecoveryReport::default();
     report.segments = segments.len() as u64;
     report.bytes = report.segments * config().segment_bytes;
@@ -39,20 +40,20 @@ fn inspect(disk: &SimDisk) -> Inspection {
     inspector(disk).inspect().unwrap()
 }
 
-fn flip(disk: &SimDisk, name: &str, at: u64) {
+fn flip_bit(disk: &SimDisk, name: &str, at: u64) {
     assert!(disk.damage(name, &Damage::FlipBit { at, bit: 1 }), "{name} at {at}");
 }
 
 #[test]
-fn a_whole_log_says_how_large_it_is() {
-    let (disk, names) = closed(30);
+fn intact_log_report_gives_sizes() {
+    let (disk, names) = closed_log(30);
     assert_eq!(names.len(), 10);
     let looking = inspector(&disk);
     let summaries = looking.segments().unwrap().map(|it| it.unwrap().summary);
     for (summary, id) in summaries.zip(1..) {
         assert_eq!((summary.id, summary.first_id), (id, id), "it stands for itself only");
     }
-    assert_eq!(open(&disk).unwrap().report, report(&names, 30));
+    assert_eq!(open(&disk).unwrap().report, expected_report(&names, 30));
     let names = segments(&disk);
     let looking = inspector(&disk);
     let copy = looking.segments().unwrap().last().unwrap().unwrap().summary;
@@ -60,21 +61,21 @@ fn a_whole_log_says_how_large_it_is() {
 }
 
 #[test]
-fn copies_of_headers_are_counted_and_are_no_damage() {
-    let (disk, names) = closed(30);
-    flip(&disk, &names[0], 100);
-    flip(&disk, &names[3], 4096 + 7);
+fn damaged_header_copy_is_counted_but_harmless() {
+    let (disk, names) = closed_log(30);
+    flip_bit(&disk, &names[0], 100);
+    flip_bit(&disk, &names[3], 4096 + 7);
     assert_eq!(inspect(&disk).damages, []);
-    let mut expected = report(&names, 30);
+    let mut expected = expected_report(&names, 30);
     expected.header_copies_damaged = 2;
     assert_eq!(open(&disk).unwrap().report, expected);
 }
 
 /// Each damage is reported once, whether the segment itself or the next one shows it.
 #[test]
-fn every_damage_is_told_once() {
-    let (disk, names) = closed(30);
-    flip(&disk, &names[2], HEADERS + 700);
+fn each_corruption_is_reported_once() {
+    let (disk, names) = closed_log(30);
+    flip_bit(&disk, &names[2], HEADERS + 700);
     assert!(disk.take(&names[6]));
     let damages = inspect(&disk).damages;
     let places: Vec<(&str, u64)> = damages.iter().map(|it| (it.file.as_str(), it.offset)).collect();
@@ -84,23 +85,23 @@ fn every_damage_is_told_once() {
 
 /// A newer snapshot is damaged, and an older one is not of this log: both are renamed.
 #[test]
-fn snapshots_that_are_not_of_this_log_are_counted_and_put_aside() {
-    let (disk, log) = log_of(30);
+fn unrelated_snapshots_are_counted_and_quarantined() {
+    let (disk, log) = log_with_entries(30);
     let mut foreign = base(CLUSTER, 10);
     foreign.position.term = Term(1);
     log.snapshots().create(foreign).unwrap().finish().unwrap();
-    cut(&log, 20);
+    take_snapshot(&log, 20);
     log.close().unwrap();
     disk.restart();
     let snapshots = |ending: &str| {
         [(1, 10), (2, 20)].map(|(term, index)| format!("snapshot-{term:020}-{index:020}{ending}"))
     };
-    spoil(&disk, &snapshots("")[1]);
-    let mut expected = report(&segments(&disk), 30);
+    corrupt_file(&disk, &snapshots("")[1]);
+    let mut expected = expected_report(&segments(&disk), 30);
     expected.snapshots_damaged = 2;
     let OpenedLog { log, restored, report, .. } = open(&disk).unwrap();
     assert_eq!(report, expected);
-    assert_eq!((restored.snapshot, restored.entries), (None, entries_behind(LogIndex(0), 30)));
+    assert_eq!((restored.snapshot, restored.entries), (None, entries_after(LogIndex(0), 30)));
     assert_eq!(log.snapshots().held(), []);
     let mut names = disk.names();
     names.retain(|name| name.starts_with("snapshot-"));
@@ -110,12 +111,12 @@ fn snapshots_that_are_not_of_this_log_are_counted_and_put_aside() {
 /// A snapshot with another term has the index at which the log begins. Nobody knows whether it
 /// replaces the missing part, so the entries of the log are lost, and recorded as lost.
 #[test]
-fn a_snapshot_of_another_entry_than_the_log_begins_behind_does_not_complete_it() {
-    let (disk, mut log) = log_of(3);
+fn snapshot_with_other_term_does_not_cover_log_base() {
+    let (disk, mut log) = log_with_entries(3);
     let mut term = 2;
     while segments(&disk).len() < 2 {
         term += 1;
-        cast(&mut log, term);
+        persist_vote(&mut log, term);
     }
     let mut other = base(CLUSTER, 3);
     other.position.term = Term(3);
@@ -134,7 +135,7 @@ fn a_snapshot_of_another_entry_than_the_log_begins_behind_does_not_complete_it()
         snapshot: Some(snapshot),
     };
     assert_eq!(restored, expected);
-    let mut told = self::report(&names[1..], 0);
+    let mut told = self::expected_report(&names[1..], 0);
     told.limping = true;
     told.damage = Some(Found {
         file: names[1].clone(),
@@ -148,7 +149,7 @@ fn a_snapshot_of_another_entry_than_the_log_begins_behind_does_not_complete_it()
 /// If a node is the only voter, no other node has its entries. The members of the last segment, and
 /// a change of members in it, decide that, whether the damage comes before the change or after it.
 #[test]
-fn who_decides_alone_is_told_by_the_last_change_of_members() {
+fn sole_voter_check_uses_latest_membership() {
     let cases = [(&[1][..], &[1, 2, 3][..], false), (&[1, 2, 3], &[1], true)];
     // The first batches are the mark of the start, the vote and the change of members.
     let damages = [(1, 0), (3, 1)];
@@ -156,16 +157,16 @@ fn who_decides_alone_is_told_by_the_last_change_of_members() {
         cases.into_iter().flat_map(|case| damages.map(|damage| (case, damage)))
     {
         let disk = SimDisk::new(1);
-        let config = with(config(), |it| it.membership = members(before));
+        let config = configure(config(), |it| it.membership = members(before));
         let open = || Log::open(Arc::new(disk.for_this_life()), &config);
         let mut log = open().unwrap().log;
-        cast(&mut log, 2);
+        persist_vote(&mut log, 2);
         let change = Entry { payload: Payload::Membership(members(after)), ..command(1, 2, 0) };
         log.append(&[Write::detached(None, None, vec![change])]).unwrap();
         append(&mut log, 2, 2..=2);
         log.close().unwrap();
         disk.restart();
-        flip(&disk, &segments(&disk)[0], HEADERS + batch * 512 + 200);
+        flip_bit(&disk, &segments(&disk)[0], HEADERS + batch * 512 + 200);
         match open() {
             Ok(OpenedLog { restored, report, .. }) => {
                 assert!(!alone && report.limping);
@@ -180,10 +181,10 @@ fn who_decides_alone_is_told_by_the_last_change_of_members() {
 }
 
 /// A log whose last segment was prepared and named, but the previous one is not sealed yet.
-fn unsealed() -> (SimDisk, Vec<String>) {
+fn log_interrupted_before_seal() -> (SimDisk, Vec<String>) {
     for place in 0..20 {
-        let (disk, mut log) = log_of(6);
-        cut(&log, 5);
+        let (disk, mut log) = log_with_entries(6);
+        take_snapshot(&log, 5);
         let before = segments(&disk).len();
         disk.inject(Fault::Error, place);
         let outcome = log.append(&[Write::detached(None, None, vec![command(7, 2, 900)])]);
@@ -206,12 +207,12 @@ fn unsealed() -> (SimDisk, Vec<String>) {
 
 /// The seal may not be durable, so both segments are written again, as one.
 #[test]
-fn a_segment_that_was_only_prepared_is_replaced_with_the_one_before_it() {
-    let (disk, names) = unsealed();
+fn empty_last_segment_is_rewritten_with_predecessor() {
+    let (disk, names) = log_interrupted_before_seal();
     let count = names.len();
     let OpenedLog { mut log, restored, report, .. } = open(&disk).unwrap();
-    assert_eq!(report, self::report(&names, 6));
-    assert_eq!(restored.entries, entries_behind(LogIndex(0), 6));
+    assert_eq!(report, self::expected_report(&names, 6));
+    assert_eq!(restored.entries, entries_after(LogIndex(0), 6));
     let after = segments(&disk);
     assert_eq!(after[..count - 2], names[..count - 2]);
     assert_eq!(after.len(), count - 1);
@@ -222,58 +223,58 @@ fn a_segment_that_was_only_prepared_is_replaced_with_the_one_before_it() {
     log.close().unwrap();
     let OpenedLog { restored, report, .. } = reopen(&disk);
     assert_eq!(report.damage, None);
-    assert_eq!(restored.entries, entries_behind(LogIndex(0), 20));
+    assert_eq!(restored.entries, entries_after(LogIndex(0), 20));
 }
 
 /// The same without any earlier segment, because a snapshot replaces those.
 #[test]
-fn a_segment_that_was_only_prepared_is_enough_behind_a_snapshot() {
-    let (disk, mut names) = unsealed();
+fn empty_last_segment_suffices_after_snapshot() {
+    let (disk, mut names) = log_interrupted_before_seal();
     let (fork, last) = (disk.fork(1), names.pop().unwrap());
     let log = open(&fork).unwrap().log;
-    let newest = cut(&log, 6);
+    let newest = take_snapshot(&log, 6);
     drop(log);
     let name = format!("snapshot-{:020}-{:020}", 2, 6);
     disk.put(&name, fork.read(&name).unwrap());
     names.iter().for_each(|name| assert!(disk.take(name)));
     let OpenedLog { mut log, restored, report, .. } = open(&disk).unwrap();
-    assert_eq!(report, self::report(&[last], 0));
+    assert_eq!(report, self::expected_report(&[last], 0));
     assert_eq!((restored.base, restored.snapshot), (base(CLUSTER, 6), Some(newest)));
     assert_eq!((restored.lost, restored.hard_state), (LogPosition::ZERO, vote(2)));
     append(&mut log, 2, 7..=20);
     let restored = reopen(&disk).restored;
-    assert_eq!(restored.entries, entries_behind(LogIndex(6), 20));
+    assert_eq!(restored.entries, entries_after(LogIndex(6), 20));
 }
 
 /// A snapshot replaces the damaged segment. The intact segments after it certainly belong to the
 /// log. So each can be removed when it is not needed, and a repair can begin with any of them.
 #[test]
-fn behind_damage_that_a_snapshot_stands_for_all_is_as_before() {
+fn segments_after_corruption_covered_by_snapshot_stay_usable() {
     let damaged = || {
-        let (disk, log) = log_of(30);
-        cut(&log, 8);
+        let (disk, log) = log_with_entries(30);
+        take_snapshot(&log, 8);
         log.close().unwrap();
         disk.restart();
         let names = segments(&disk);
-        flip(&disk, &names[1], HEADERS + 700);
+        flip_bit(&disk, &names[1], HEADERS + 700);
         let opened = open(&disk).unwrap();
-        assert_eq!(opened.report, report(&names, 24));
-        assert_eq!(opened.restored.entries, entries_behind(LogIndex(6), 30));
+        assert_eq!(opened.report, expected_report(&names, 24));
+        assert_eq!(opened.restored.entries, entries_after(LogIndex(6), 30));
         assert_eq!(segments(&disk)[..7], names[2..9]);
         (disk, opened.log)
     };
     // Damage one of the last two.
     for place in [6, 5] {
         let (disk, mut log) = damaged();
-        spoil(&disk, &segments(&disk)[place]);
-        let Repair::Entries { after } = scrub(&mut log) else { panic!("{place}") };
+        corrupt_file(&disk, &segments(&disk)[place]);
+        let Repair::Entries { after } = scrub_until_damage(&mut log) else { panic!("{place}") };
         assert_eq!(after, LogIndex(6 + 3 * place as u64));
-        log.rewrite(&entries_behind(after, 30)).unwrap();
-        assert_eq!(reopen(&disk).restored.entries, entries_behind(LogIndex(6), 30));
+        log.rewrite(&entries_after(after, 30)).unwrap();
+        assert_eq!(reopen(&disk).restored.entries, entries_after(LogIndex(6), 30));
     }
     let (disk, mut log) = damaged();
     // Both snapshots end in the last segment.
-    [28, 29].iter().for_each(|&index| drop(cut(&log, index)));
+    [28, 29].iter().for_each(|&index| drop(take_snapshot(&log, index)));
     log.compact(&base(CLUSTER, 29)).unwrap();
     assert_eq!(segments(&disk).len(), 1);
 }

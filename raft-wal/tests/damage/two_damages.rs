@@ -19,7 +19,7 @@ fn vote(term: u64) -> Write {
 }
 
 /// A log of three segments, and its number of entries. The last vote is in the header of the third.
-fn directory() -> (SimDisk, Log, u64) {
+fn three_segment_log() -> (SimDisk, Log, u64) {
     let disk = SimDisk::new(1);
     let mut log = open(&disk).unwrap().log;
     append(&mut log, vote(2));
@@ -39,8 +39,8 @@ fn directory() -> (SimDisk, Log, u64) {
 
 /// The seal after the damage still shows that there was a later segment, which had the last vote.
 #[test]
-fn a_missing_last_segment_is_missed_although_the_one_before_it_is_damaged() {
-    let (disk, mut log, _) = directory();
+fn missing_last_segment_is_detected_after_damaged_one() {
+    let (disk, mut log, _) = three_segment_log();
     append(&mut log, vote(4));
     log.close().unwrap();
     disk.restart();
@@ -59,8 +59,8 @@ fn a_missing_last_segment_is_missed_although_the_one_before_it_is_damaged() {
 /// The record of a repair is in the headers of all later segments. If the first of them has only
 /// its mark, and that is lost, the segment looks unused.
 #[test]
-fn a_loss_is_not_forgotten_with_the_mark_behind_it() {
-    let (disk, mut log, last) = directory();
+fn loss_record_survives_erased_sync_marker() {
+    let (disk, mut log, last) = three_segment_log();
     append(&mut log, Write::detached(None, None, vec![command(last + 1, 3, 10)]));
     log.close().unwrap();
     disk.restart();

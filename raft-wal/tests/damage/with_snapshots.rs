@@ -3,9 +3,9 @@
 use std::io::Read as _;
 use std::sync::Arc;
 
-use crate::support::life::inspector;
 use crate::support::snapshots::{ALONE, CLUSTER, VOTE, base, content, snapshot};
-use crate::support::{command, config, members, node, with};
+use crate::support::workload::inspector;
+use crate::support::{command, config, configure, members, node};
 use raft_core::{ChunkOrder, Entry, Incarnation, LogIndex, LogPosition, Term, Write};
 use raft_wal::sim::{Damage, Fault, FaultRule, Operation, SimDisk};
 use raft_wal::{Log, OpenError, OpenedLog, WalConfig, WalError};
@@ -19,8 +19,8 @@ struct Storage {
 }
 
 impl Storage {
-    fn of(voters: &[u64]) -> Self {
-        let config = with(config(), |it| it.membership = members(voters));
+    fn with_voters(voters: &[u64]) -> Self {
+        let config = configure(config(), |it| it.membership = members(voters));
         let disk = SimDisk::new(1);
         let mut log = Log::open(Arc::new(disk.for_this_life()), &config).unwrap().log;
         log.append(&[Write::detached(Some(VOTE), None, Vec::new())]).unwrap();
@@ -55,7 +55,7 @@ impl Storage {
     }
 
     /// Opens the log and returns the outcome: the same state, or one of the reported losses.
-    fn judge(&self, damage: &str) -> Verdict {
+    fn open_and_classify(&self, damage: &str) -> Verdict {
         let opened = match self.open() {
             Ok(opened) => opened,
             Err(error) => {
@@ -109,9 +109,9 @@ enum Verdict {
 }
 
 #[test]
-fn every_single_byte_flip_with_snapshots_is_harmless_or_reported() {
+fn byte_flip_with_snapshots_is_harmless_or_reported() {
     for voters in [CLUSTER, ALONE] {
-        let storage = Storage::of(voters);
+        let storage = Storage::with_voters(voters);
         assert_eq!(storage.files("snapshot-").len(), 2);
         assert!(storage.files("segment-").len() > 2);
         let mut verdicts = [0; 4];
@@ -124,7 +124,7 @@ fn every_single_byte_flip_with_snapshots_is_harmless_or_reported() {
             for at in places {
                 let copy = storage.fork();
                 copy.disk.damage(&name, &Damage::FlipBit { at: at as u64, bit: at as u8 });
-                let verdict = copy.judge(&format!("{name} at {at}, {voters:?}"));
+                let verdict = copy.open_and_classify(&format!("{name} at {at}, {voters:?}"));
                 let harmless = [Verdict::Same, Verdict::OlderSnapshot].contains(&verdict);
                 assert!(harmless || !is_snapshot, "{name} at {at}: {verdict:?}");
                 verdicts[verdict as usize] += 1;
@@ -138,13 +138,13 @@ fn every_single_byte_flip_with_snapshots_is_harmless_or_reported() {
 }
 
 #[test]
-fn snapshots_lost_moved_and_cut_short_are_missed_or_made_good() {
-    let storage = Storage::of(CLUSTER);
+fn damaged_or_missing_snapshot_falls_back_or_is_reported() {
+    let storage = Storage::with_voters(CLUSTER);
     let [older, newest] = <[String; 2]>::try_from(storage.files("snapshot-")).unwrap();
     let damaged = |what: &str, damage: &dyn Fn(&SimDisk)| {
         let copy = storage.fork();
         damage(&copy.disk);
-        copy.judge(what)
+        copy.open_and_classify(what)
     };
     assert_eq!(damaged("nothing", &|_| {}), Verdict::Same);
     let zeros = Damage::Zeros { at: 512, bytes: 512 };
@@ -165,7 +165,7 @@ fn snapshots_lost_moved_and_cut_short_are_missed_or_made_good() {
             let oldest_kept = damage.clone();
             let copy = storage.fork();
             copy.disk.damage(&older, &oldest_kept);
-            assert_eq!(copy.judge("the older one"), Verdict::Same);
+            assert_eq!(copy.open_and_classify("the older one"), Verdict::Same);
         }
     }
     // The newest snapshot is missing, and nothing shows that it existed: the log since the older
@@ -188,7 +188,7 @@ fn snapshots_lost_moved_and_cut_short_are_missed_or_made_good() {
     assert_eq!(damaged("renamed", &renamed), Verdict::OlderSnapshot);
     let strange = |disk: &SimDisk| assert!(disk.duplicate(&newest, "snapshot-2-20"));
     assert_eq!(damaged("a copy with a strange name", &strange), Verdict::Same);
-    let other = Storage::of(CLUSTER);
+    let other = Storage::with_voters(CLUSTER);
     let other = Storage { disk: SimDisk::new(9), ..other };
     let _ = other.open().unwrap();
     let foreign = |disk: &SimDisk| {
@@ -203,13 +203,13 @@ fn snapshots_lost_moved_and_cut_short_are_missed_or_made_good() {
 /// Without any snapshot, other nodes can fill the node up again. A single voter reports the loss,
 /// and starts only when the operator accepts it; it keeps the damaged files.
 #[test]
-fn without_any_snapshot_a_log_without_a_beginning_is_none() {
+fn compacted_log_without_snapshots_is_data_loss() {
     let spoil = |storage: &Storage| {
         for name in storage.files("snapshot-") {
             assert!(storage.disk.damage(&name, &Damage::FlipBit { at: 600, bit: 1 }));
         }
     };
-    let cluster = Storage::of(CLUSTER);
+    let cluster = Storage::with_voters(CLUSTER);
     spoil(&cluster);
     let opened = cluster.fork().open().unwrap();
     assert_eq!(
@@ -218,11 +218,11 @@ fn without_any_snapshot_a_log_without_a_beginning_is_none() {
     );
     let damage = opened.report.damage.unwrap().to_string();
     assert!(damage.contains("no whole snapshot stands for them"), "{damage}");
-    assert_eq!(cluster.judge("both snapshots"), Verdict::Limping);
+    assert_eq!(cluster.open_and_classify("both snapshots"), Verdict::Limping);
 
-    let mut alone = Storage::of(ALONE);
+    let mut alone = Storage::with_voters(ALONE);
     spoil(&alone);
-    assert_eq!(alone.judge("both snapshots"), Verdict::Refused);
+    assert_eq!(alone.open_and_classify("both snapshots"), Verdict::Refused);
     let segments = alone.files("segment-");
     alone.config.accept_data_loss = true;
     let opened = alone.open().unwrap();
@@ -236,8 +236,8 @@ fn without_any_snapshot_a_log_without_a_beginning_is_none() {
 
 /// The log keeps only the latest generation of damaged files.
 #[test]
-fn what_is_put_aside_makes_room_for_what_is_put_aside_later() {
-    let storage = Storage::of(CLUSTER);
+fn new_quarantine_replaces_earlier_quarantined_files() {
+    let storage = Storage::with_voters(CLUSTER);
     let [older, newest] = <[String; 2]>::try_from(storage.files("snapshot-")).unwrap();
     storage.disk.put("notes.broken", vec![1]);
     for name in [&newest, &older] {
@@ -250,8 +250,8 @@ fn what_is_put_aside_makes_room_for_what_is_put_aside_later() {
 }
 
 #[test]
-fn pieces_are_read_for_peers_until_they_are_found_damaged() {
-    let storage = Storage::of(CLUSTER);
+fn snapshot_chunks_are_served_until_found_damaged() {
+    let storage = Storage::with_voters(CLUSTER);
     let log = storage.open().unwrap().log;
     let store = log.snapshots();
     let newest = store.held()[1].clone();
@@ -286,8 +286,8 @@ fn pieces_are_read_for_peers_until_they_are_found_damaged() {
 
 /// All checksums are valid, but the footer does not follow the content.
 #[test]
-fn a_footer_at_another_place_than_behind_its_content_is_none() {
-    let storage = Storage::of(CLUSTER);
+fn misplaced_snapshot_footer_is_corruption() {
+    let storage = Storage::with_voters(CLUSTER);
     let newest = storage.files("snapshot-").pop().unwrap();
     let whole = storage.disk.read(&newest).unwrap();
     let footer = whole.windows(8).rposition(|it| it == b"SNAPDONE").unwrap();
@@ -297,6 +297,9 @@ fn a_footer_at_another_place_than_behind_its_content_is_none() {
         fork.disk.put(&newest, [before, &vec![0; between], behind].concat());
         let described = inspector(&fork.disk).snapshots().unwrap().remove(0);
         assert_eq!(described.content.unwrap_err(), "its length changed");
-        assert!(matches!(fork.judge("a footer that was moved"), Verdict::OlderSnapshot));
+        assert!(matches!(
+            fork.open_and_classify("a footer that was moved"),
+            Verdict::OlderSnapshot
+        ));
     }
 }

@@ -1,7 +1,7 @@
 //! Power cuts and failing disks at every single operation: the log has every acknowledged write,
 //! only submitted writes, and keeps them.
 
-use crate::support::{Random, Twin, open, twin_of};
+use crate::support::{LogModel, Random, model_of, open};
 use raft_core::Write;
 use raft_wal::SpareJob;
 use raft_wal::sim::{Fault, SimDisk};
@@ -9,22 +9,28 @@ use raft_wal::sim::{Fault, SimDisk};
 /// The writes of a node, and how many were acknowledged.
 struct Run {
     /// The log after each number of writes, from zero.
-    twins: Vec<Twin>,
+    twins: Vec<LogModel>,
     /// The number of acknowledged writes, over all lives.
     acknowledged: usize,
 }
 
 impl Run {
     fn new() -> Self {
-        Self { twins: vec![Twin::default()], acknowledged: 0 }
+        Self { twins: vec![LogModel::default()], acknowledged: 0 }
     }
 
     /// One life: opens the log, checks what it remembers, and writes until it is done or fails.
     /// Returns whether it got through.
-    fn live(&mut self, disk: &SimDisk, random: &mut Random, batches: usize, context: &str) -> bool {
+    fn run_boot(
+        &mut self,
+        disk: &SimDisk,
+        random: &mut Random,
+        batches: usize,
+        context: &str,
+    ) -> bool {
         let mut log = match open(disk) {
             Ok(opened) => {
-                self.check(&twin_of(&opened.restored), context);
+                self.check_recovered(&model_of(&opened.restored), context);
                 opened.log
             }
             Err(error) => {
@@ -65,7 +71,7 @@ impl Run {
 
     /// Checks that the recovered log is one that was submitted, with every acknowledged write. From
     /// here on it counts as acknowledged, because the node has told others what it remembers.
-    fn check(&mut self, recovered: &Twin, context: &str) {
+    fn check_recovered(&mut self, recovered: &LogModel, context: &str) {
         let known = self.twins[self.acknowledged..].iter().position(|twin| twin == recovered);
         let Some(beyond) = known else {
             panic!(
@@ -83,17 +89,17 @@ impl Run {
 
 /// Tests `fault` at every operation of a script of two lives, and checks the lives after it each
 /// time. Returns the number of operations.
-fn every_operation(seed: u64, fault: Fault) -> u64 {
+fn inject_at_every_operation(seed: u64, fault: Fault) -> u64 {
     for place in 0.. {
         let context = format!("seed {seed}, {fault:?} at operation {place}");
         let disk = SimDisk::new(seed ^ place << 32);
         let mut random = Random(seed);
         let mut run = Run::new();
         disk.inject(fault, place);
-        let done = run.live(&disk, &mut random, 9, &context) && {
+        let done = run.run_boot(&disk, &mut random, 9, &context) && {
             disk.restart();
             disk.inject(fault, place.saturating_sub(disk.stats().operations));
-            run.live(&disk, &mut random, 4, &context)
+            run.run_boot(&disk, &mut random, 4, &context)
         };
         if done && disk.stats().operations <= place {
             return place;
@@ -106,11 +112,11 @@ fn every_operation(seed: u64, fault: Fault) -> u64 {
         }
         // The recovering life is interrupted at a random operation, and the next one is not.
         disk.inject(Fault::PowerCut, random.below(40));
-        run.live(&disk, &mut random, 2, &context);
+        run.run_boot(&disk, &mut random, 2, &context);
         disk.crash();
-        assert!(run.live(&disk, &mut random, 2, &context), "{context}");
+        assert!(run.run_boot(&disk, &mut random, 2, &context), "{context}");
         disk.crash();
-        assert!(run.live(&disk, &mut random, 0, &context), "{context}");
+        assert!(run.run_boot(&disk, &mut random, 0, &context), "{context}");
     }
     unreachable!("a script ends")
 }
@@ -118,7 +124,7 @@ fn every_operation(seed: u64, fault: Fault) -> u64 {
 #[test]
 fn power_cuts_after_every_operation_lose_nothing_acknowledged() {
     for seed in 0..60 {
-        let places = every_operation(seed, Fault::PowerCut);
+        let places = inject_at_every_operation(seed, Fault::PowerCut);
         assert!(places > 30, "seed {seed}: {places}");
     }
 }
@@ -126,19 +132,19 @@ fn power_cuts_after_every_operation_lose_nothing_acknowledged() {
 #[test]
 fn errors_at_every_operation_lose_nothing_acknowledged() {
     for seed in 100..140 {
-        every_operation(seed, Fault::Error);
+        inject_at_every_operation(seed, Fault::Error);
     }
 }
 
 /// After a failed sync the system still shows data that it could not write. If recovery trusts that
 /// data without writing it again, the next power cut loses it.
 #[test]
-fn what_a_failed_sync_left_readable_is_written_again_before_it_is_believed() {
+fn recovery_rewrites_cached_data_after_failed_sync() {
     for seed in 0..50 {
         let disk = SimDisk::new(seed);
         let mut random = Random(seed);
         let mut log = open(&disk).unwrap().log;
-        let mut twin = Twin::default();
+        let mut twin = LogModel::default();
         let write = twin.random_write(&mut random);
         twin.apply(&write);
         log.append(&[write]).unwrap();
@@ -148,9 +154,9 @@ fn what_a_failed_sync_left_readable_is_written_again_before_it_is_believed() {
         assert_eq!(disk.stats().syncs_after_failure, 0);
         disk.restart();
         let opened = open(&disk).unwrap();
-        assert_eq!(twin_of(&opened.restored), twin, "seed {seed}");
+        assert_eq!(model_of(&opened.restored), twin, "seed {seed}");
         disk.crash();
-        assert_eq!(twin_of(&open(&disk).unwrap().restored), twin, "seed {seed}");
+        assert_eq!(model_of(&open(&disk).unwrap().restored), twin, "seed {seed}");
     }
 }
 
@@ -177,7 +183,7 @@ fn torn_batches_are_dropped_whole() {
 
 /// The report has the length of a torn write, in whole sectors.
 #[test]
-fn what_is_torn_is_told_in_whole_sectors() {
+fn torn_bytes_are_reported_in_whole_sectors() {
     let disk = SimDisk::new(1);
     let mut log = open(&disk).unwrap().log;
     log.append(&[Write::detached(None, None, vec![crate::support::command(1, 1, 3000)])]).unwrap();

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::support::history::HEADERS;
-use crate::support::{command, config, members, node, with};
+use crate::support::{command, config, configure, members, node};
 use raft_core::{
     Config, GroupId, Input, Instant, LogBase, LogIndex, LogPosition, Node, Output, Restored, Term,
     Timestamp, Write,
@@ -13,13 +13,13 @@ use raft_wal::sim::{Damage, SimDisk};
 use raft_wal::{Log, OpenedLog, WalError};
 
 fn open(disk: &SimDisk) -> OpenedLog {
-    let config = with(config(), |it| it.membership = members(&[1]));
+    let config = configure(config(), |it| it.membership = members(&[1]));
     Log::open(Arc::new(disk.for_this_life()), &config).unwrap()
 }
 
 /// Makes a node of this group the leader, as the only voter: writes its vote, and the first entry
 /// of its term.
-fn lead(log: &mut Log, group: u64) {
+fn write_as_leader(log: &mut Log, group: u64) {
     let mut config = Config::new(node(1), 1);
     config.group = GroupId(group);
     let mut now = Instant::from_nanos(1);
@@ -47,7 +47,7 @@ fn lead(log: &mut Log, group: u64) {
 
 /// The group stays the same after rolls, compactions and restarts.
 #[test]
-fn writes_of_another_group_are_refused_also_after_a_restart() {
+fn write_of_other_group_is_rejected_across_restarts() {
     let base = LogBase {
         position: LogPosition::new(Term(1), LogIndex(1)),
         timestamp: Timestamp(0),
@@ -57,7 +57,7 @@ fn writes_of_another_group_are_refused_also_after_a_restart() {
     for compacted in [false, true] {
         let disk = SimDisk::new(1);
         let mut log = open(&disk).log;
-        lead(&mut log, 7);
+        write_as_leader(&mut log, 7);
         if compacted {
             log.compact(&base).unwrap();
         }
@@ -74,12 +74,12 @@ fn writes_of_another_group_are_refused_also_after_a_restart() {
 
 /// Also if the damage takes all of its records.
 #[test]
-fn a_repaired_log_belongs_to_the_group_of_its_configuration() {
-    let config = with(config(), |it| it.group = GroupId(7));
+fn repaired_log_uses_configured_group() {
+    let config = configure(config(), |it| it.group = GroupId(7));
     let disk = SimDisk::new(1);
     let open = || Log::open(Arc::new(disk.for_this_life()), &config).unwrap();
     let mut log = open().log;
-    lead(&mut log, 7);
+    write_as_leader(&mut log, 7);
     log.close().unwrap();
     disk.restart();
     // The vote, which follows on the mark of the start.
@@ -89,7 +89,7 @@ fn a_repaired_log_belongs_to_the_group_of_its_configuration() {
         let OpenedLog { mut log, restored, report, .. } = open();
         assert_eq!((restored.hard_state.term, report.damage.is_some()), (Term(1), is_damaged));
         if is_damaged {
-            lead(&mut log, 7);
+            write_as_leader(&mut log, 7);
         }
         log.close().unwrap();
         disk.restart();
@@ -98,10 +98,10 @@ fn a_repaired_log_belongs_to_the_group_of_its_configuration() {
 
 /// A snapshot that replaces the whole log belongs to the same group.
 #[test]
-fn a_log_that_begins_behind_a_snapshot_is_of_the_group_of_the_one_before() {
+fn log_reset_by_snapshot_keeps_group() {
     let disk = SimDisk::new(1);
     let mut log = open(&disk).log;
-    lead(&mut log, 7);
+    write_as_leader(&mut log, 7);
     let base = LogBase {
         position: LogPosition::new(Term(1), LogIndex(9)),
         timestamp: Timestamp(0),

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use crate::support::{Random, Twin, config, twin_of, with};
+use crate::support::{LogModel, Random, config, configure, model_of};
 use raft_core::Write;
 use raft_wal::sim::{Fault, FaultRule, Operation, SimDisk};
 use raft_wal::{Log, OpenError, OpenedLog};
@@ -11,7 +11,7 @@ use raft_wal::{Log, OpenError, OpenedLog};
 const SEGMENTS: usize = 7;
 
 fn open(disk: &SimDisk) -> Result<OpenedLog, OpenError> {
-    let config = with(config(), |it| it.segment_bytes = 1 << 20);
+    let config = configure(config(), |it| it.segment_bytes = 1 << 20);
     Log::open(Arc::new(disk.for_this_life()), &config)
 }
 
@@ -20,9 +20,9 @@ fn segments(disk: &SimDisk) -> Vec<String> {
 }
 
 /// A closed log of several long segments, and its content.
-fn written(disk: &SimDisk) -> Twin {
+fn write_long_segments(disk: &SimDisk) -> LogModel {
     let mut random = Random(5);
-    let mut twin = Twin::default();
+    let mut twin = LogModel::default();
     let mut log = open(disk).unwrap().log;
     while segments(disk).len() < SEGMENTS {
         let mut batch = Vec::new();
@@ -40,19 +40,19 @@ fn written(disk: &SimDisk) -> Twin {
 }
 
 #[test]
-fn everything_is_there_in_its_order() {
+fn parallel_scan_restores_entries_in_order() {
     let disk = SimDisk::new(1);
-    let twin = written(&disk);
+    let twin = write_long_segments(&disk);
     let opened = open(&disk).unwrap();
-    assert!(twin_of(&opened.restored) == twin);
+    assert!(model_of(&opened.restored) == twin);
     assert_eq!(opened.report.segments, SEGMENTS as u64);
     assert!(opened.report.bytes >= (SEGMENTS as u64) << 20);
 }
 
 #[test]
-fn the_first_segment_that_cannot_be_read_is_the_one_that_is_named() {
+fn parallel_scan_reports_first_unreadable_segment() {
     let disk = SimDisk::new(2);
-    written(&disk);
+    write_long_segments(&disk);
     let names = segments(&disk);
     // Each file is opened once to see which segments it replaces, from the last to the first, and
     // once to be read.
@@ -70,9 +70,9 @@ fn the_first_segment_that_cannot_be_read_is_the_one_that_is_named() {
 }
 
 #[test]
-fn damage_ends_the_log_where_it_is() {
+fn parallel_scan_ends_log_at_corruption() {
     let disk = SimDisk::new(3);
-    let twin = written(&disk);
+    let twin = write_long_segments(&disk);
     // The last segment is not full.
     for (number, name) in segments(&disk)[..SEGMENTS - 1].iter().enumerate() {
         let disk = disk.fork(number as u64);
@@ -97,7 +97,7 @@ fn damage_ends_the_log_where_it_is() {
 /// If a single write needs more than a segment has, its segment is as long as needed, with room for
 /// the seal.
 #[test]
-fn one_write_of_any_length_finds_a_segment() {
+fn oversized_write_gets_large_enough_segment() {
     for bytes in (20_000..30_000).step_by(100) {
         let disk = SimDisk::new(1);
         let mut log = crate::support::open(&disk).unwrap().log;

@@ -3,26 +3,29 @@
 
 use std::sync::Arc;
 
-use crate::support::history::{append, cast, cut, log_of, scrub, scrub_all, segments, spoil};
+use crate::support::history::{
+    append, corrupt_file, log_with_entries, persist_vote, scrub_all, scrub_until_damage, segments,
+    take_snapshot,
+};
+use crate::support::recording::RecordingDisk;
 use crate::support::snapshots::{CLUSTER, base, content, snapshot};
-use crate::support::watched::Watched;
 use crate::support::{config, node, open};
 use raft_core::{ChunkOrder, Incoming};
 use raft_wal::sim::{Damage, Fault, FaultRule, Operation, SimDisk};
 use raft_wal::{Log, Repair, WalError};
 
-fn watched(disk: &SimDisk) -> (Arc<Watched>, Log) {
-    let watched = Watched::on(disk);
+fn open_recorded(disk: &SimDisk) -> (Arc<RecordingDisk>, Log) {
+    let watched = RecordingDisk::wrap(disk);
     let log = Log::open(watched.clone(), &config()).unwrap().log;
     (watched, log)
 }
 
 /// Everything is durable before the name, the name before the seal, and the seal before new data.
 #[test]
-fn a_log_writes_syncs_and_goes_over_to_the_next_segment() {
-    let (disk, mut log) = watched(&SimDisk::new(1));
+fn append_sync_and_roll_keep_safe_operation_order() {
+    let (disk, mut log) = open_recorded(&SimDisk::new(1));
     assert_eq!(
-        disk.seen(),
+        disk.take_operations(),
         [
             "create IDENTITY.tmp",
             "write 8192 at 0 of IDENTITY.tmp",
@@ -45,16 +48,16 @@ fn a_log_writes_syncs_and_goes_over_to_the_next_segment() {
         ]
     );
     append(&mut log, 2, 1..=1);
-    assert_eq!(disk.seen(), ["write 1536 at 8704 of segment 1", "sync segment 1"]);
+    assert_eq!(disk.take_operations(), ["write 1536 at 8704 of segment 1", "sync segment 1"]);
     log.sync().unwrap();
     log.append(&[]).unwrap();
-    assert_eq!(disk.seen(), [""; 0]);
+    assert_eq!(disk.take_operations(), [""; 0]);
     append(&mut log, 2, 2..=3);
-    disk.seen();
+    disk.take_operations();
     // This entry does not fit into the segment.
     append(&mut log, 2, 4..=4);
     assert_eq!(
-        disk.seen(),
+        disk.take_operations(),
         [
             "create spare-1.tmp",
             "write 16384 at 0 of spare-1.tmp",
@@ -70,14 +73,14 @@ fn a_log_writes_syncs_and_goes_over_to_the_next_segment() {
         ]
     );
     log.close().unwrap();
-    assert_eq!(disk.seen(), ["write 512 at 9728 of segment 2", "sync segment 2"]);
+    assert_eq!(disk.take_operations(), ["write 512 at 9728 of segment 2", "sync segment 2"]);
 }
 
 /// A closed log of 30 entries, with these snapshots.
-fn history(snapshots: &[u64]) -> SimDisk {
-    let (disk, log) = log_of(30);
+fn closed_log_with_snapshots(snapshots: &[u64]) -> SimDisk {
+    let (disk, log) = log_with_entries(30);
     for &index in snapshots {
-        cut(&log, index);
+        take_snapshot(&log, index);
     }
     log.close().unwrap();
     disk.restart();
@@ -99,37 +102,37 @@ const SNAPSHOT_WRITTEN_AGAIN: [&str; 8] = [
 /// After a restart, the names of these snapshots may exist only in memory. So the log writes one of
 /// them again before it removes segments because of it, but not if it removes nothing.
 #[test]
-fn a_compaction_that_removes_nothing_writes_a_record_and_no_snapshot() {
-    let (twin, log) = log_of(2);
-    (1..=2).for_each(|index| drop(cut(&log, index)));
+fn compaction_without_removal_skips_snapshot_rewrite() {
+    let (twin, log) = log_with_entries(2);
+    (1..=2).for_each(|index| drop(take_snapshot(&log, index)));
     drop(log);
     twin.restart();
-    let (disk, mut log) = watched(&twin);
-    disk.seen();
+    let (disk, mut log) = open_recorded(&twin);
+    disk.take_operations();
     log.compact(&base(CLUSTER, 2)).unwrap();
-    assert_eq!(disk.seen(), ["write 512 at 12288 of segment 2", "sync segment 2"]);
+    assert_eq!(disk.take_operations(), ["write 512 at 12288 of segment 2", "sync segment 2"]);
 
-    let (disk, mut log) = watched(&history(&[10, 20]));
-    disk.seen();
+    let (disk, mut log) = open_recorded(&closed_log_with_snapshots(&[10, 20]));
+    disk.take_operations();
     log.compact(&base(CLUSTER, 20)).unwrap();
     let record = ["write 512 at 13312 of segment 11", "sync segment 11"];
     let removed =
         ["remove segment 1", "remove segment 2", "remove segment 3", "sync the directory"];
-    assert_eq!(disk.seen(), [&record[..], &SNAPSHOT_WRITTEN_AGAIN, &removed].concat());
+    assert_eq!(disk.take_operations(), [&record[..], &SNAPSHOT_WRITTEN_AGAIN, &removed].concat());
 }
 
 /// Snapshots that this life has taken are certainly on disk.
 #[test]
-fn a_snapshot_that_was_just_cut_is_not_written_again() {
-    let sim = history(&[]);
-    let (disk, mut log) = watched(&sim);
+fn snapshot_taken_this_boot_is_not_rewritten() {
+    let sim = closed_log_with_snapshots(&[]);
+    let (disk, mut log) = open_recorded(&sim);
     for index in [8, 16, 24] {
-        cut(&log, index);
+        take_snapshot(&log, index);
     }
-    disk.seen();
+    disk.take_operations();
     log.compact(&base(CLUSTER, 24)).unwrap();
     assert_eq!(
-        disk.seen(),
+        disk.take_operations(),
         [
             "write 512 at 13312 of segment 11",
             "sync segment 11",
@@ -146,10 +149,10 @@ fn a_snapshot_that_was_just_cut_is_not_written_again() {
 /// A snapshot that must be written again may be damaged, unreadable, or find no room. Then no
 /// segment is removed because of it, and only the read error ends the log.
 #[test]
-fn a_snapshot_that_cannot_be_written_again_keeps_the_log() {
-    let kept = segments(&history(&[10, 20])).len();
+fn failed_snapshot_rewrite_keeps_segments() {
+    let kept = segments(&closed_log_with_snapshots(&[10, 20])).len();
     let compact = |meddle: &dyn Fn(&SimDisk)| {
-        let disk = history(&[10, 20]);
+        let disk = closed_log_with_snapshots(&[10, 20]);
         let mut log = open(&disk).unwrap().log;
         meddle(&disk);
         let outcome = log.compact(&base(CLUSTER, 20));
@@ -163,8 +166,8 @@ fn a_snapshot_that_cannot_be_written_again_keeps_the_log() {
         let (_, mut log, outcome) = compact(&|disk| assert!(disk.damage(newest, &rot)));
         outcome.unwrap();
         assert_eq!(log.snapshots().held(), [snapshot(10)], "{at}");
-        assert_eq!(scrub(&mut log), Repair::Snapshot, "{at}");
-        assert_eq!(scrub(&mut log), Repair::None, "{at}");
+        assert_eq!(scrub_until_damage(&mut log), Repair::Snapshot, "{at}");
+        assert_eq!(scrub_until_damage(&mut log), Repair::None, "{at}");
         append(&mut log, 2, 31..=31);
     }
     let failing = FaultRule::new(Fault::Error).on(&[Operation::Read]).files("snapshot-").after(1);
@@ -181,17 +184,17 @@ fn a_snapshot_that_cannot_be_written_again_keeps_the_log() {
 /// If a segment that only the older snapshot needs is damaged, it is removed with those before it,
 /// or stays as long as there is no room for that.
 #[test]
-fn a_damaged_segment_that_nothing_needs_is_removed_or_stays() {
+fn damaged_obsolete_segment_is_removed_when_possible() {
     let compacted = || {
-        let sim = history(&[10, 20]);
+        let sim = closed_log_with_snapshots(&[10, 20]);
         let mut log = open(&sim).unwrap().log;
         log.compact(&base(CLUSTER, 20)).unwrap();
         log.close().unwrap();
         sim.restart();
-        let (disk, mut log) = watched(&sim);
-        spoil(&sim, &segments(&sim)[0]);
+        let (disk, mut log) = open_recorded(&sim);
+        corrupt_file(&sim, &segments(&sim)[0]);
         let found = scrub_all(&mut log, &sim).into_iter().find(|it| it.damage().is_some()).unwrap();
-        disk.seen();
+        disk.take_operations();
         (sim, disk, log, found)
     };
     let (sim, disk, mut log, found) = compacted();
@@ -199,14 +202,14 @@ fn a_damaged_segment_that_nothing_needs_is_removed_or_stays() {
     assert_eq!(log.scrubbed(&found).unwrap(), Repair::None);
     let removed =
         ["remove segment 4", "remove segment 5", "remove segment 6", "sync the directory"];
-    assert_eq!(disk.seen(), [&SNAPSHOT_WRITTEN_AGAIN[..], &removed].concat());
+    assert_eq!(disk.take_operations(), [&SNAPSHOT_WRITTEN_AGAIN[..], &removed].concat());
     assert!(segments(&sim).len() < before);
 
     let (sim, _, mut log, found) = compacted();
     sim.set_capacity(Some(sim.used_bytes()));
     assert_eq!(log.scrubbed(&found).unwrap(), Repair::None);
     assert_eq!(segments(&sim).len(), before);
-    cast(&mut log, 3);
+    persist_vote(&mut log, 3);
 
     let (sim, _, mut log, found) = compacted();
     sim.add_fault(FaultRule::new(Fault::Error).on(&[Operation::Remove]));
@@ -218,23 +221,23 @@ fn a_damaged_segment_that_nothing_needs_is_removed_or_stays() {
 /// It is reported even if another snapshot is taken meanwhile, but not if the same one is taken
 /// again.
 #[test]
-fn what_a_reader_found_damaged_is_reported_until_it_was_replaced() {
+fn snapshot_damage_found_by_reader_is_reported_until_replaced() {
     for again in [10, 20] {
-        let (disk, mut log) = log_of(30);
-        let damaged = cut(&log, 10);
-        spoil(&disk, "snapshot-00000000000000000002-00000000000000000010");
+        let (disk, mut log) = log_with_entries(30);
+        let damaged = take_snapshot(&log, 10);
+        corrupt_file(&disk, "snapshot-00000000000000000002-00000000000000000010");
         let order = ChunkOrder { to: node(2), snapshot: damaged.id(), offset: 0, bytes_max: 300 };
         assert_eq!(log.snapshots().read_chunk(&order).unwrap(), None);
-        cut(&log, again);
+        take_snapshot(&log, again);
         let expected = if again == 10 { Repair::None } else { Repair::Snapshot };
-        assert_eq!(scrub(&mut log), expected, "{again}");
+        assert_eq!(scrub_until_damage(&mut log), expected, "{again}");
     }
 }
 
 /// A piece that is too long or has the wrong offset is dropped, and requested again.
 #[test]
-fn a_piece_of_a_snapshot_fits_or_is_not_taken() {
-    let (_, log) = log_of(2);
+fn oversized_or_misplaced_snapshot_chunk_is_dropped() {
+    let (_, log) = log_with_entries(2);
     let (store, snapshot) = (log.snapshots(), snapshot(10));
     let id = snapshot.id();
     store.store(Incoming::Begin(snapshot)).unwrap();

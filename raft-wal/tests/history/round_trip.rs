@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
-use crate::support::{Random, Twin, command, config, node, open, twin_of, with};
+use crate::support::{LogModel, Random, command, config, configure, model_of, node, open};
 use proptest::prelude::*;
 use raft_core::{HardState, Term, Write};
 use raft_wal::sim::SimDisk;
 use raft_wal::{Log, OpenError, SEGMENT_BYTES_MIN, WalError};
 
 #[derive(Clone, Copy, Debug)]
-enum Act {
+enum Action {
     Append(u8),
     Sync,
     PrepareSpare,
@@ -20,35 +20,35 @@ enum Act {
     Close,
 }
 
-fn act() -> impl Strategy<Value = Act> {
+fn action_strategy() -> impl Strategy<Value = Action> {
     prop_oneof![
-        8 => (1..6_u8).prop_map(Act::Append),
-        4 => Just(Act::Sync),
-        2 => Just(Act::PrepareSpare),
-        1 => Just(Act::Restart),
-        1 => Just(Act::SyncAndCrash),
-        1 => Just(Act::Close),
+        8 => (1..6_u8).prop_map(Action::Append),
+        4 => Just(Action::Sync),
+        2 => Just(Action::PrepareSpare),
+        1 => Just(Action::Restart),
+        1 => Just(Action::SyncAndCrash),
+        1 => Just(Action::Close),
     ]
 }
 
 proptest! {
     #![proptest_config(ProptestConfig { cases: 300, ..ProptestConfig::default() })]
     #[test]
-    fn a_log_remembers_what_its_twin_does(
+    fn log_matches_model_under_random_actions(
         seed: u64,
         short_writes: bool,
-        acts in prop::collection::vec(act(), 1..60),
+        acts in prop::collection::vec(action_strategy(), 1..60),
     ) {
         let mut random = Random(seed);
         let disk = SimDisk::new(seed);
         if short_writes {
             disk.shorten_writes();
         }
-        let mut twin = Twin::default();
+        let mut twin = LogModel::default();
         let mut log = open(&disk).unwrap().log;
         for act in acts {
             match act {
-                Act::Append(count) => {
+                Action::Append(count) => {
                     let writes: Vec<Write> = (0..count).map(|_| {
                         let write = twin.random_write(&mut random);
                         twin.apply(&write);
@@ -57,25 +57,25 @@ proptest! {
                     log.append(&writes).unwrap();
                     continue;
                 }
-                Act::Sync => {
+                Action::Sync => {
                     log.sync().unwrap();
                     continue;
                 }
-                Act::PrepareSpare => {
+                Action::PrepareSpare => {
                     if let Some(job) = log.spare_wanted() {
                         log.offer_spare(job.run().unwrap());
                     }
                     continue;
                 }
-                Act::Restart => disk.restart(),
-                Act::SyncAndCrash => {
+                Action::Restart => disk.restart(),
+                Action::SyncAndCrash => {
                     log.sync().unwrap();
                     disk.crash();
                 }
-                Act::Close => log.close().unwrap(),
+                Action::Close => log.close().unwrap(),
             }
             let opened = open(&disk).unwrap();
-            prop_assert_eq!(&twin_of(&opened.restored), &twin);
+            prop_assert_eq!(&model_of(&opened.restored), &twin);
             prop_assert_eq!(opened.report.torn_bytes, 0);
             log = opened.log;
         }
@@ -83,7 +83,7 @@ proptest! {
 }
 
 #[test]
-fn a_vote_survives_a_roll() {
+fn vote_survives_segment_roll() {
     let disk = SimDisk::new(1);
     let mut log = open(&disk).unwrap().log;
     let vote = HardState { term: Term(7), voted_for: Some(node(2)) };
@@ -102,7 +102,7 @@ fn a_vote_survives_a_roll() {
 }
 
 #[test]
-fn a_write_larger_than_a_segment_gets_a_longer_one() {
+fn oversized_write_gets_longer_segment() {
     let disk = SimDisk::new(2);
     let mut log = open(&disk).unwrap().log;
     let large = 5 * SEGMENT_BYTES_MIN as usize;
@@ -116,7 +116,7 @@ fn a_write_larger_than_a_segment_gets_a_longer_one() {
 }
 
 #[test]
-fn restarts_without_writes_leave_the_directory_as_large_as_it_was() {
+fn idle_restarts_do_not_grow_directory() {
     let disk = SimDisk::new(3);
     let mut log = open(&disk).unwrap().log;
     for index in 1..=30 {
@@ -138,7 +138,7 @@ fn restarts_without_writes_leave_the_directory_as_large_as_it_was() {
 }
 
 #[test]
-fn writes_that_do_not_continue_the_log_poison_it_and_leave_no_trace() {
+fn invalid_write_poisons_log_and_is_not_persisted() {
     let write = |index| Write::detached(None, None, vec![command(index, 2, 5)]);
     for wrong in [
         write(3),
@@ -162,7 +162,7 @@ fn writes_that_do_not_continue_the_log_poison_it_and_leave_no_trace() {
 }
 
 #[test]
-fn a_full_disk_leaves_room_for_votes_and_goes_on_when_there_is_room_again() {
+fn full_disk_accepts_votes_and_resumes_when_freed() {
     let disk = SimDisk::new(5);
     let mut log = open(&disk).unwrap().log;
     disk.set_capacity(Some(disk.used_bytes()));
@@ -204,7 +204,7 @@ fn a_full_disk_leaves_room_for_votes_and_goes_on_when_there_is_room_again() {
 }
 
 #[test]
-fn the_directory_of_another_node_is_refused_by_name_and_left_alone() {
+fn directory_of_other_node_is_rejected_unchanged() {
     let disk = SimDisk::new(6);
     open(&disk).unwrap().log.close().unwrap();
     // The first is our temporary file from an interrupted run, the second belongs to another
@@ -213,8 +213,8 @@ fn the_directory_of_another_node_is_refused_by_name_and_left_alone() {
     disk.put("thesis.tmp", vec![1]);
     let before = disk.names();
     for foreign in [
-        with(config(), |it| it.node = node(2)),
-        with(config(), |it| it.cluster = "other".to_owned()),
+        configure(config(), |it| it.node = node(2)),
+        configure(config(), |it| it.cluster = "other".to_owned()),
     ] {
         let error = Log::open(Arc::new(disk.clone()), &foreign).err().unwrap();
         assert!(matches!(error, OpenError::ForeignDirectory { .. }), "{error}");
@@ -228,7 +228,7 @@ fn the_directory_of_another_node_is_refused_by_name_and_left_alone() {
 }
 
 #[test]
-fn the_incarnation_stays_and_is_new_for_a_new_directory() {
+fn directory_id_is_stable_and_unique_per_directory() {
     let disk = SimDisk::new(7);
     let first = open(&disk).unwrap().identity;
     disk.crash();

@@ -5,7 +5,7 @@ use std::sync::mpsc::{Receiver, channel};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use crate::support::{PATIENCE, Random, command, config, members, node, open, with};
+use crate::support::{Random, TIMEOUT, command, config, configure, members, node, open};
 use bytes::Bytes;
 use raft_core::{
     HardState, Incoming, LogBase, LogIndex, LogPosition, Snapshot, Term, Timestamp, Write,
@@ -33,7 +33,7 @@ fn vote(term: u64) -> Write {
 }
 
 /// A log on its thread, on a disk that is full or becomes full.
-pub(crate) struct Full {
+pub(crate) struct FullDiskWal {
     pub(crate) disk: SimDisk,
     pub(crate) wal: Wal,
     completions: Receiver<Completion>,
@@ -42,15 +42,15 @@ pub(crate) struct Full {
     pub(crate) last: u64,
 }
 
-impl Full {
+impl FullDiskWal {
     /// A log with this many entries. It writes no marks, so that it writes only what is submitted.
     pub(crate) fn new(disk: SimDisk, entries: u64) -> Self {
-        let mut full = Self::with_marks(disk, 100 * PATIENCE);
+        let mut full = Self::with_sync_markers(disk, 100 * TIMEOUT);
         (0..entries).for_each(|_| full.append());
         full
     }
 
-    fn with_marks(disk: SimDisk, mark_after: Duration) -> Self {
+    fn with_sync_markers(disk: SimDisk, mark_after: Duration) -> Self {
         let (tell, completions) = channel();
         let gate = Arc::new(Mutex::new(()));
         let pass = Arc::clone(&gate);
@@ -58,44 +58,44 @@ impl Full {
             drop(pass.lock());
             drop(tell.send(completion));
         };
-        let config = with(config(), |it| it.mark_after = mark_after);
+        let config = configure(config(), |it| it.mark_after = mark_after);
         let opened = Wal::open_on(Arc::new(disk.for_this_life()), config, tell).unwrap();
         let Opened { wal, .. } = opened;
         let full = Self { disk, wal, completions, gate, last: 0 };
-        full.acknowledged(vote(1));
+        full.submit_and_wait(vote(1));
         full
     }
 
     pub(crate) fn append(&mut self) {
         self.last += 1;
-        self.acknowledged(entry(self.last));
+        self.submit_and_wait(entry(self.last));
     }
 
-    fn acknowledged(&self, write: Write) {
+    fn submit_and_wait(&self, write: Write) {
         self.wal.submit(write);
-        self.hear();
+        self.expect_durable();
     }
 
-    pub(crate) fn hear(&self) {
-        let completion = self.completions.recv_timeout(PATIENCE).unwrap();
+    pub(crate) fn expect_durable(&self) {
+        let completion = self.completions.recv_timeout(TIMEOUT).unwrap();
         assert!(matches!(completion, Completion::Durable(_)), "{completion:?}");
     }
 
     /// Takes all free space, and writes until an entry waits.
-    fn fill(&mut self) {
+    fn fill_until_blocked(&mut self) {
         self.disk.set_capacity(Some(0));
         loop {
             self.last += 1;
             self.wal.submit(entry(self.last));
-            if self.is_kept_waiting() {
+            if self.is_waiting_for_space() {
                 return;
             }
         }
     }
 
     /// Whether the last submitted write waits for room.
-    pub(crate) fn is_kept_waiting(&self) -> bool {
-        let (waits, deadline) = (self.wal.stats().waits_for_space, Instant::now() + PATIENCE);
+    pub(crate) fn is_waiting_for_space(&self) -> bool {
+        let (waits, deadline) = (self.wal.stats().waits_for_space, Instant::now() + TIMEOUT);
         loop {
             match self.completions.recv_timeout(Duration::from_millis(2)) {
                 Ok(Completion::Durable(_)) => return false,
@@ -108,8 +108,8 @@ impl Full {
 
     /// Whether this many votes are on disk, not counting the first of the log. If not, the last one
     /// waits.
-    fn is_written(&self, votes: u64) -> bool {
-        let deadline = Instant::now() + PATIENCE;
+    fn has_written_votes(&self, votes: u64) -> bool {
+        let deadline = Instant::now() + TIMEOUT;
         loop {
             let stats = self.wal.stats();
             if stats.writes > votes || stats.waits_for_space > 0 {
@@ -120,7 +120,7 @@ impl Full {
         }
     }
 
-    fn cut(&self, index: u64) {
+    fn take_snapshot(&self, index: u64) {
         let mut writer = self.wal.snapshots().create(base(index)).unwrap();
         writer.write(&[7; 100]).unwrap();
         writer.finish().unwrap();
@@ -129,15 +129,15 @@ impl Full {
 
 /// A compaction frees space, so it must not wait for the write that needs the space.
 #[test]
-fn a_compaction_makes_room_for_the_write_that_waits_before_it() {
-    let mut full = Full::new(SimDisk::new(1), 30);
-    full.cut(20);
-    full.cut(25);
-    full.fill();
+fn compaction_overtakes_write_waiting_for_space() {
+    let mut full = FullDiskWal::new(SimDisk::new(1), 30);
+    full.take_snapshot(20);
+    full.take_snapshot(25);
+    full.fill_until_blocked();
     // The capacity is the used space: only removing files frees some.
     full.disk.set_capacity(Some(full.disk.used_bytes()));
     full.wal.compact(base(25));
-    full.hear();
+    full.expect_durable();
     let last = full.last;
     full.wal.close().unwrap();
     full.disk.crash();
@@ -147,30 +147,30 @@ fn a_compaction_makes_room_for_the_write_that_waits_before_it() {
 
 /// Votes that find no room wait like other writes, and do not fail the log.
 #[test]
-fn a_vote_and_an_entry_wait_together_when_even_the_reserve_is_used_up() {
+fn vote_waits_when_reserve_is_exhausted() {
     let mut waited = 0;
     for votes in 1.. {
         let disk = SimDisk::new(2);
         // The disk becomes full when the log prepares its next segment.
         let full = FaultRule::new(Fault::Full).on(&[Operation::Create]).files("spare-").after(1);
         disk.add_fault(full);
-        let full = Full::new(disk, 0);
-        (1..votes).for_each(|term| full.acknowledged(vote(1 + term)));
+        let full = FullDiskWal::new(disk, 0);
+        (1..votes).for_each(|term| full.submit_and_wait(vote(1 + term)));
         // The other two writes wait for the first, and so share a batch.
         let gate = full.gate.lock().unwrap();
         full.wal.submit(vote(1 + votes));
-        if !full.is_written(votes) {
+        if !full.has_written_votes(votes) {
             break; // The votes have used up the reserve.
         }
         full.wal.submit(vote(2 + votes));
         full.wal.submit(entry(1));
         drop(gate);
-        full.hear();
-        let waits = full.is_kept_waiting();
+        full.expect_durable();
+        let waits = full.is_waiting_for_space();
         waited += u64::from(waits);
         full.disk.make_room();
         let left = if waits { 2 } else { 1 };
-        (0..left).for_each(|_| full.hear());
+        (0..left).for_each(|_| full.expect_durable());
         full.wal.close().unwrap();
     }
     assert_eq!(waited, 1);
@@ -178,7 +178,7 @@ fn a_vote_and_an_entry_wait_together_when_even_the_reserve_is_used_up() {
 
 /// A snapshot that replaces the log waits for room, and its vote is written only once.
 #[test]
-fn a_snapshot_that_waits_for_room_does_not_use_up_the_room_for_votes() {
+fn blocked_snapshot_install_preserves_vote_reserve() {
     let disk = SimDisk::new(3);
     let mut log = open(&disk).unwrap().log;
     let content = vec![5; 10];
@@ -202,10 +202,10 @@ fn a_snapshot_that_waits_for_room_does_not_use_up_the_room_for_votes() {
 /// If the caller submits only as much as there is room for, votes never wait, however the disk
 /// fills up; and the log notices by itself when there is room again.
 #[test]
-fn votes_never_wait_for_one_who_submits_no_more_than_there_is_room_for() {
+fn votes_never_wait_if_caller_respects_free_bytes() {
     for seed in 0..6 {
         let mut random = Random(seed);
-        let mut full = Full::with_marks(SimDisk::new(seed), Duration::from_millis(1));
+        let mut full = FullDiskWal::with_sync_markers(SimDisk::new(seed), Duration::from_millis(1));
         let full_at = 20 + random.below(30);
         let (mut term, mut refused, mut pending) = (1, 0, 0);
         for step in 0.. {
@@ -222,21 +222,21 @@ fn votes_never_wait_for_one_who_submits_no_more_than_there_is_room_for() {
                 std::thread::yield_now();
             }
             if random.one_in(4) {
-                (0..pending).for_each(|_| full.hear());
+                (0..pending).for_each(|_| full.expect_durable());
                 pending = 0;
             }
             if full.wal.space() == Space::Low && refused > 100 {
                 break;
             }
         }
-        (0..pending).for_each(|_| full.hear());
+        (0..pending).for_each(|_| full.expect_durable());
         for _ in 0..4 {
             term += 1;
-            full.acknowledged(vote(term));
+            full.submit_and_wait(vote(term));
         }
         assert_eq!(full.wal.stats().waits_for_space, 0, "seed {seed}");
         full.disk.set_capacity(None);
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         while full.wal.room_bytes() < 2000 {
             assert!(Instant::now() < deadline, "seed {seed}: no room");
             std::thread::yield_now();

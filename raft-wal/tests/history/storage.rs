@@ -9,7 +9,7 @@ use raft_wal::sim::{Fault, SimDisk};
 
 /// Runs one life: opens the log, checks its state, and runs this many actions until it is done or
 /// fails. Returns whether it succeeded.
-fn live(
+fn run_boot(
     model: &mut Model,
     disk: &SimDisk,
     random: &mut Random,
@@ -19,7 +19,7 @@ fn live(
     let mut log = match open(disk) {
         Ok(opened) => {
             assert_eq!(opened.report.damage, None, "{context}");
-            model.check(&opened.restored, opened.log.snapshots(), context);
+            model.check_recovered(&opened.restored, opened.log.snapshots(), context);
             opened.log
         }
         Err(error) => {
@@ -28,7 +28,7 @@ fn live(
         }
     };
     let segments = || disk.names().iter().filter(|name| name.starts_with("segment-")).count();
-    (0..acts).all(|_| match (segments(), model.act(&mut log, random)) {
+    (0..acts).all(|_| match (segments(), model.random_action(&mut log, random)) {
         (before, Ok(())) => {
             if segments() > before {
                 model.count("roll");
@@ -46,14 +46,14 @@ fn live(
 }
 
 /// How often each action happened.
-type Done = BTreeMap<&'static str, u64>;
+type ActionCounts = BTreeMap<&'static str, u64>;
 
-fn add(done: &mut Done, more: &Done) {
+fn add_counts(done: &mut ActionCounts, more: &ActionCounts) {
     more.iter().for_each(|(what, count)| *done.entry(what).or_default() += count);
 }
 
 /// Checks that every kind of action was interrupted. A few chosen scripts need not include all.
-fn assert_touched(done: &Done) {
+fn assert_all_actions_covered(done: &ActionCounts) {
     if std::env::var_os("SCRIPTS").is_some() {
         return;
     }
@@ -67,17 +67,17 @@ fn assert_touched(done: &Done) {
 
 /// Tests `fault` at every operation of a script of two lives, and checks the lives after it each
 /// time. Returns the number of operations, and the actions of the script.
-fn every_operation(seed: u64, fault: Fault) -> (u64, Done) {
+fn inject_at_every_operation(seed: u64, fault: Fault) -> (u64, ActionCounts) {
     for place in 0.. {
         let context = format!("seed {seed}, {fault:?} at operation {place}");
         let disk = SimDisk::new(seed ^ place << 32);
         let mut random = Random(seed);
         let mut model = Model::new();
         disk.inject(fault, place);
-        let done = live(&mut model, &disk, &mut random, 25, &context) && {
+        let done = run_boot(&mut model, &disk, &mut random, 25, &context) && {
             disk.restart();
             disk.inject(fault, place.saturating_sub(disk.stats().operations));
-            live(&mut model, &disk, &mut random, 8, &context)
+            run_boot(&mut model, &disk, &mut random, 8, &context)
         };
         if done && disk.stats().operations <= place {
             return (place, model.done);
@@ -90,11 +90,11 @@ fn every_operation(seed: u64, fault: Fault) -> (u64, Done) {
         }
         // The recovering life is interrupted at a random operation, and the next one is not.
         disk.inject(Fault::PowerCut, random.below(60));
-        live(&mut model, &disk, &mut random, 5, &context);
+        run_boot(&mut model, &disk, &mut random, 5, &context);
         disk.crash();
-        assert!(live(&mut model, &disk, &mut random, 5, &context), "{context}");
+        assert!(run_boot(&mut model, &disk, &mut random, 5, &context), "{context}");
         disk.crash();
-        assert!(live(&mut model, &disk, &mut random, 0, &context), "{context}");
+        assert!(run_boot(&mut model, &disk, &mut random, 0, &context), "{context}");
     }
     unreachable!("a script ends")
 }
@@ -102,7 +102,7 @@ fn every_operation(seed: u64, fault: Fault) -> (u64, Done) {
 /// Cuts the power at every operation of a script, with every subset of the unsynced changes, or
 /// very many subsets if there are more. Returns the number of futures, the number of operations
 /// with all subsets, and the actions of the script.
-fn every_subset(seed: u64, subsets_max: usize) -> (usize, usize, Done) {
+fn crash_with_every_subset(seed: u64, subsets_max: usize) -> (usize, usize, ActionCounts) {
     let (mut futures, mut exhausted) = (0, 0);
     for place in 0.. {
         let disk = SimDisk::new(seed ^ place << 32);
@@ -110,7 +110,7 @@ fn every_subset(seed: u64, subsets_max: usize) -> (usize, usize, Done) {
         let mut model = Model::new();
         disk.inject(Fault::PowerCut, place);
         let context = format!("seed {seed}, power cut at operation {place}");
-        if live(&mut model, &disk, &mut random, 14, &context) {
+        if run_boot(&mut model, &disk, &mut random, 14, &context) {
             return (futures, exhausted, model.done);
         }
         let cuts = disk.power_cuts(subsets_max, seed);
@@ -120,7 +120,7 @@ fn every_subset(seed: u64, subsets_max: usize) -> (usize, usize, Done) {
             let context = format!("{context}, with {:?} of {:?}", cut.survived, disk.unsynced());
             // Every start restores the same state.
             for _ in 0..2 {
-                assert!(live(&mut model, &cut.disk, &mut random, 0, &context), "{context}");
+                assert!(run_boot(&mut model, &cut.disk, &mut random, 0, &context), "{context}");
                 cut.disk.crash();
             }
             futures += 1;
@@ -130,14 +130,14 @@ fn every_subset(seed: u64, subsets_max: usize) -> (usize, usize, Done) {
 }
 
 #[test]
-fn whatever_subset_of_the_unsynced_sectors_survives_nothing_acknowledged_is_lost() {
-    let mut touched = Done::new();
+fn acked_writes_survive_any_subset_of_unsynced_sectors() {
+    let mut touched = ActionCounts::new();
     for seed in seeds(4) {
-        let (futures, exhausted, done) = every_subset(seed, 128);
+        let (futures, exhausted, done) = crash_with_every_subset(seed, 128);
         assert!(futures > 1000 && exhausted > 30, "seed {seed}: {futures}, {exhausted}");
-        add(&mut touched, &done);
+        add_counts(&mut touched, &done);
     }
-    assert_touched(&touched);
+    assert_all_actions_covered(&touched);
 }
 
 /// The number of scripts: `SCRIPTS=n`, from `FIRST_SEED=n` on.
@@ -149,20 +149,20 @@ fn seeds(default: u64) -> std::ops::Range<u64> {
 
 #[test]
 fn power_cuts_after_every_operation_lose_nothing_acknowledged() {
-    let mut touched = Done::new();
+    let mut touched = ActionCounts::new();
     for seed in seeds(12) {
-        let (places, done) = every_operation(seed, Fault::PowerCut);
+        let (places, done) = inject_at_every_operation(seed, Fault::PowerCut);
         assert!(places > 30, "seed {seed}: {places}");
-        add(&mut touched, &done);
+        add_counts(&mut touched, &done);
     }
-    assert_touched(&touched);
+    assert_all_actions_covered(&touched);
 }
 
 #[test]
 fn errors_at_every_operation_lose_nothing_acknowledged() {
-    let mut touched = Done::new();
+    let mut touched = ActionCounts::new();
     for seed in seeds(8) {
-        add(&mut touched, &every_operation(seed, Fault::Error).1);
+        add_counts(&mut touched, &inject_at_every_operation(seed, Fault::Error).1);
     }
-    assert_touched(&touched);
+    assert_all_actions_covered(&touched);
 }

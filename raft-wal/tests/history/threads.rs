@@ -7,15 +7,15 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, channel};
 use std::time::Duration;
 
-use crate::support::between::{Between, Meddler};
-use crate::support::{PATIENCE, Random, Twin, command, config, twin_of, with};
+use crate::support::hooks::{DiskHooks, HookedDisk};
+use crate::support::{LogModel, Random, TIMEOUT, command, config, configure, model_of};
 use raft_core::{HardState, LogBase, LogIndex, LogPosition, Term, Timestamp, Write};
 use raft_wal::sim::{Damage, Fault, FaultRule, SimDisk};
 use raft_wal::{Completion, OpenError, OpenErrorKind, Opened, Repair, Wal, WalError};
 
 fn open_in(dir: &std::path::Path) -> Result<(Opened, Receiver<Completion>), OpenError> {
     let (done, completions) = channel();
-    let config = with(config(), |it| it.dir = dir.to_owned());
+    let config = configure(config(), |it| it.dir = dir.to_owned());
     let opened = Wal::open(config, move |completion| drop(done.send(completion)))?;
     Ok((opened, completions))
 }
@@ -32,11 +32,11 @@ fn append(index: u64) -> Write {
 }
 
 #[test]
-fn what_waits_shares_a_sync_and_is_acknowledged_in_order() {
+fn queued_writes_share_sync_and_are_acked_in_order() {
     let dir = tempfile::tempdir().unwrap();
     let (done, completions) = channel();
     let (open_gate, gate) = channel::<()>();
-    let config = with(config(), |it| {
+    let config = configure(config(), |it| {
         it.dir = dir.path().to_owned();
         it.segment_bytes = 1 << 20;
     });
@@ -45,13 +45,13 @@ fn what_waits_shares_a_sync_and_is_acknowledged_in_order() {
     let mut held_up = false;
     let on_completion = move |completion| {
         if !std::mem::replace(&mut held_up, true) {
-            gate.recv_timeout(PATIENCE).ok();
+            gate.recv_timeout(TIMEOUT).ok();
         }
         drop(done.send(completion));
     };
     let Opened { wal, .. } = Wal::open(config.clone(), on_completion).unwrap();
     let mut random = Random(1);
-    let mut twin = Twin::default();
+    let mut twin = LogModel::default();
     let mut expected = Vec::new();
     for _ in 0..1000 {
         let write = twin.random_write(&mut random);
@@ -62,7 +62,7 @@ fn what_waits_shares_a_sync_and_is_acknowledged_in_order() {
     }
     open_gate.send(()).unwrap();
     for receipt in expected {
-        match completions.recv_timeout(PATIENCE).unwrap() {
+        match completions.recv_timeout(TIMEOUT).unwrap() {
             Completion::Durable(acknowledged) => assert_eq!(acknowledged, receipt),
             other => panic!("{other:?}"),
         }
@@ -76,11 +76,11 @@ fn what_waits_shares_a_sync_and_is_acknowledged_in_order() {
     wal.close().unwrap();
     assert!(completions.recv().is_err(), "the callback is gone, nothing comes any more");
     let Opened { restored, .. } = Wal::open(config, |_| {}).unwrap();
-    assert!(twin_of(&restored) == twin);
+    assert!(model_of(&restored) == twin);
 }
 
 #[test]
-fn closing_and_dropping_finish_what_was_submitted() {
+fn close_and_drop_flush_submitted_writes() {
     for close in [true, false] {
         let dir = tempfile::tempdir().unwrap();
         let (opened, completions) = open_in(dir.path()).unwrap();
@@ -98,7 +98,7 @@ fn closing_and_dropping_finish_what_was_submitted() {
 }
 
 #[test]
-fn a_failure_is_told_once_and_nothing_after_it() {
+fn failure_is_reported_once_as_last_completion() {
     for seed in 0..40 {
         let disk = SimDisk::new(seed);
         let (opened, completions) = open_on(&disk);
@@ -112,7 +112,7 @@ fn a_failure_is_told_once_and_nothing_after_it() {
             }
             assert!(index < 10_000, "seed {seed}: no fault ever reached the log");
             opened.wal.submit(append(index));
-            match completions.recv_timeout(PATIENCE).unwrap() {
+            match completions.recv_timeout(TIMEOUT).unwrap() {
                 Completion::Durable(_) => {}
                 Completion::Failed(error) => break error,
                 other @ Completion::Damaged(_) => panic!("{other:?}"),
@@ -131,12 +131,12 @@ fn a_failure_is_told_once_and_nothing_after_it() {
 }
 
 #[test]
-fn a_spare_is_prepared_in_the_background_and_used() {
+fn segment_is_preallocated_in_background_and_used() {
     let dir = tempfile::tempdir().unwrap();
     let (opened, completions) = open_in(dir.path()).unwrap();
     for index in 1..=400 {
         opened.wal.submit(append(index));
-        let completion = completions.recv_timeout(PATIENCE).unwrap();
+        let completion = completions.recv_timeout(TIMEOUT).unwrap();
         assert!(matches!(completion, Completion::Durable(_)), "{completion:?}");
     }
     opened.wal.close().unwrap();
@@ -146,7 +146,7 @@ fn a_spare_is_prepared_in_the_background_and_used() {
 }
 
 #[test]
-fn a_failed_callback_thread_does_not_hang_the_owner() {
+fn callback_panic_does_not_hang_owner() {
     let disk = SimDisk::new(1);
     let panics = |_| panic!("this panic is part of the test");
     let opened = Wal::open_on(Arc::new(disk), config(), panics).unwrap();
@@ -155,10 +155,10 @@ fn a_failed_callback_thread_does_not_hang_the_owner() {
 }
 
 #[test]
-fn a_wrong_configuration_touches_nothing() {
+fn invalid_config_leaves_disk_untouched() {
     let parent = tempfile::tempdir().unwrap();
     let dir = parent.path().join("never");
-    let config = with(config(), |it| {
+    let config = configure(config(), |it| {
         it.dir = dir.clone();
         it.cluster = String::new();
     });
@@ -168,7 +168,7 @@ fn a_wrong_configuration_touches_nothing() {
 }
 
 #[test]
-fn a_directory_that_is_a_file_is_a_disk_failure() {
+fn file_at_directory_path_is_disk_failure() {
     let parent = tempfile::tempdir().unwrap();
     let dir = parent.path().join("file");
     std::fs::write(&dir, "not a directory").unwrap();
@@ -179,17 +179,17 @@ fn a_directory_that_is_a_file_is_a_disk_failure() {
 /// A scrub reads the file with the entries again, finds the damage, and the log writes it again
 /// from memory.
 #[test]
-fn damage_at_rest_is_found_told_and_repaired() {
+fn background_scrub_reports_damage_and_rewrite_repairs() {
     let disk = SimDisk::new(1);
     let (done, completions) = channel();
     let tell = move |completion| drop(done.send(completion));
-    let often = with(config(), |it| it.scrub_interval = Duration::from_millis(1));
+    let often = configure(config(), |it| it.scrub_interval = Duration::from_millis(1));
     let handle = Arc::new(disk.for_this_life());
     let Opened { wal, .. } = Wal::open_on(handle, often, tell).unwrap();
     for index in 1..=100 {
         // Submit one at a time, so that the entries do not share one long segment.
         wal.submit(append(index));
-        let completion = completions.recv_timeout(PATIENCE).unwrap();
+        let completion = completions.recv_timeout(TIMEOUT).unwrap();
         assert!(matches!(completion, Completion::Durable(_)), "{completion:?}");
     }
     // These entries belong to another log or come too late, so this changes nothing.
@@ -198,15 +198,14 @@ fn damage_at_rest_is_found_told_and_repaired() {
     names.sort_by_key(|name| name[name.len().saturating_sub(20)..].to_owned());
     let second = names.iter().filter(|name| name.starts_with("segment-")).nth(1).unwrap();
     assert!(disk.damage(second, &Damage::FlipBit { at: 9000, bit: 3 }));
-    let Completion::Damaged(Repair::Entries { after }) =
-        completions.recv_timeout(PATIENCE).unwrap()
+    let Completion::Damaged(Repair::Entries { after }) = completions.recv_timeout(TIMEOUT).unwrap()
     else {
         panic!("something else came first");
     };
     wal.rewrite((after.0 + 1..=100).map(|index| command(index, 1, 300)).collect());
     // This write comes after it in the queue.
     wal.submit(append(101));
-    while !matches!(completions.recv_timeout(PATIENCE).unwrap(), Completion::Durable(_)) {}
+    while !matches!(completions.recv_timeout(TIMEOUT).unwrap(), Completion::Durable(_)) {}
     let stats = wal.stats();
     assert!(stats.damages >= 1 && stats.scrubbed_bytes >= 16 << 10, "{stats:?}");
     wal.close().unwrap();
@@ -219,11 +218,11 @@ fn damage_at_rest_is_found_told_and_repaired() {
 /// Snapshots are taken beside the log, which then drops the entries that it does not need. A log
 /// without any timer waits for the next job.
 #[test]
-fn a_log_is_compacted_in_its_turn() {
+fn queued_compaction_drops_snapshotted_entries() {
     let disk = SimDisk::new(1);
     let (done, completions) = channel();
     let tell = move |completion| drop(done.send(completion));
-    let idle = with(config(), |it| it.scrub_interval = Duration::ZERO);
+    let idle = configure(config(), |it| it.scrub_interval = Duration::ZERO);
     let Opened { wal, .. } = Wal::open_on(Arc::new(disk.for_this_life()), idle, tell).unwrap();
     let base = |index| LogBase {
         position: LogPosition::new(Term(1), LogIndex(index)),
@@ -233,10 +232,10 @@ fn a_log_is_compacted_in_its_turn() {
     };
     let vote = HardState { term: Term(1), voted_for: None };
     wal.submit(Write::detached(Some(vote), None, Vec::new()));
-    completions.recv_timeout(PATIENCE).unwrap();
+    completions.recv_timeout(TIMEOUT).unwrap();
     for index in 1..=200 {
         wal.submit(append(index));
-        completions.recv_timeout(PATIENCE).unwrap();
+        completions.recv_timeout(TIMEOUT).unwrap();
         if index % 50 == 0 {
             wal.snapshots().create(base(index)).unwrap().finish().unwrap();
             wal.compact(base(index));
@@ -251,18 +250,18 @@ fn a_log_is_compacted_in_its_turn() {
 
 /// The log failed, and nobody asks for the result.
 #[test]
-fn dropping_a_log_that_failed_is_no_panic() {
+fn dropping_failed_wal_does_not_panic() {
     let disk = SimDisk::new(1);
     let (opened, completions) = open_on(&disk);
     disk.add_fault(FaultRule::new(Fault::Error).files("segment-"));
     opened.wal.submit(append(1));
-    assert!(matches!(completions.recv_timeout(PATIENCE).unwrap(), Completion::Failed(_)));
+    assert!(matches!(completions.recv_timeout(TIMEOUT).unwrap(), Completion::Failed(_)));
     drop(opened);
 }
 
 const CHILD_DIRECTORY: &str = "RAFT_WAL_TEST_CHILD_DIRECTORY";
 
-/// The process that [`a_killed_process_loses_nothing_and_its_lock`] starts: it writes, reports
+/// The process that [`killed_process_keeps_acked_writes_and_releases_lock`] starts: it writes, reports
 /// acknowledged writes on its standard error, and continues until it is killed.
 #[test]
 #[ignore = "no test of its own: another one runs it as a process"]
@@ -273,7 +272,7 @@ fn child_process() {
     let (opened, completions) = open_in(dir.as_ref()).unwrap();
     for index in 1.. {
         opened.wal.submit(append(index));
-        let completion = completions.recv_timeout(PATIENCE).unwrap();
+        let completion = completions.recv_timeout(TIMEOUT).unwrap();
         assert!(matches!(completion, Completion::Durable(_)), "{completion:?}");
         // Write the line at once, so that the reader never gets a part of a number.
         std::io::stderr().write_all(format!("acknowledged {index}\n").as_bytes()).unwrap();
@@ -281,7 +280,7 @@ fn child_process() {
 }
 
 #[test]
-fn a_killed_process_loses_nothing_and_its_lock() {
+fn killed_process_keeps_acked_writes_and_releases_lock() {
     let dir = tempfile::tempdir().unwrap();
     let mut child = Command::new(std::env::current_exe().unwrap())
         .args(["--exact", "history::threads::child_process", "--ignored", "--nocapture"])
@@ -315,9 +314,9 @@ fn a_killed_process_loses_nothing_and_its_lock() {
 
 /// Makes writes panic once it is set.
 #[derive(Default)]
-struct Bug(AtomicBool);
+struct PanicOnWrite(AtomicBool);
 
-impl Meddler for Bug {
+impl DiskHooks for PanicOnWrite {
     fn write(&self) -> Option<usize> {
         assert!(!self.0.load(Ordering::Relaxed), "a bug, for the test");
         None
@@ -325,13 +324,13 @@ impl Meddler for Bug {
 }
 
 #[test]
-fn a_bug_in_the_writer_is_told_and_nothing_is_queued_for_ever() {
-    let bug = Arc::new(Bug::default());
-    let disk = Between::on(&SimDisk::new(1), Arc::clone(&bug));
+fn writer_panic_is_reported_and_stops_queueing() {
+    let bug = Arc::new(PanicOnWrite::default());
+    let disk = HookedDisk::wrap(&SimDisk::new(1), Arc::clone(&bug));
     let (done, completions) = channel();
     let tell = move |completion| drop(done.send(completion));
     let Opened { wal, .. } = Wal::open_on(disk, config(), tell).unwrap();
-    let next = || completions.recv_timeout(PATIENCE).unwrap();
+    let next = || completions.recv_timeout(TIMEOUT).unwrap();
     wal.submit(append(1));
     assert!(matches!(next(), Completion::Durable(_)));
     bug.0.store(true, Ordering::Relaxed);

@@ -2,38 +2,40 @@
 
 use std::fs;
 
-use super::child::{Plan, Running, Script, payload_bytes};
+use super::child::{ChildProcess, Plan, Script, payload_bytes};
 use super::order::{CALLS, Change, changes};
 use super::strace::{self, Call};
-use crate::scratch;
-use crate::support::Twin;
+use crate::scratch_dir;
+use crate::support::LogModel;
 
 const SEED: u64 = 4;
 
 /// Checks one write at a time, and many at once.
 pub(crate) fn run() {
     for (burst_max, writes) in [(1, 150), (24, 600)] {
-        let dir = scratch("acknowledgements");
+        let dir = scratch_dir("acknowledgements");
         let log = dir.join("log");
         let plan = Plan { dir: log, seed: SEED, segment_bytes: 64 << 10, burst_max, writes };
         let trace = dir.join("trace");
         // Trace all `write` calls; only those to the pipe matter.
         let strace = strace::command(&trace, &format!("write,{CALLS}"), &[]);
-        let said = Running::start(&plan, &strace).finish();
+        let said = ChildProcess::start(&plan, &strace).finish();
         assert!(said.done && said.acknowledged == writes, "{said:?}");
 
         let calls = strace::parse(&fs::read_to_string(&trace).unwrap());
         let changes = changes(&calls);
         let names = changes.iter().filter(|change| change.bytes == 0).count();
         assert!(names > 3, "the log went over to {names} segments only");
-        let mut script = Script::new(SEED, Twin::default());
+        let mut script = Script::new(SEED, LogModel::default());
         let sizes: Vec<u64> = (0..writes).map(|_| payload_bytes(&script.next_write())).collect();
-        let acknowledgements = check(&calls, &changes, &sizes).unwrap_or_else(|early| {
-            panic!("{early}; see {}", trace.display());
-        });
+        let acknowledgements =
+            check_acks_follow_syncs(&calls, &changes, &sizes).unwrap_or_else(|early| {
+                panic!("{early}; see {}", trace.display());
+            });
         assert_eq!(acknowledgements, writes);
         // The name of the directory itself was new, and must be durable.
-        let acknowledged = calls.iter().find(|call| call.text().starts_with("ack ")).unwrap();
+        let acknowledged =
+            calls.iter().find(|call| call.first_quoted_arg().starts_with("ack ")).unwrap();
         let mut syncs = calls.iter().filter(|call| call.name == "fsync" && call.result == Some(0));
         let above = syncs
             .any(|call| call.file() == dir.to_str().unwrap() && call.ended < acknowledged.began);
@@ -44,7 +46,11 @@ pub(crate) fn run() {
 
 /// Checks every acknowledgement in a trace; `sizes` are the bytes of the writes. Returns the number
 /// of acknowledgements, or the first fault.
-fn check(calls: &[Call], changes: &[Change], sizes: &[u64]) -> Result<u64, String> {
+fn check_acks_follow_syncs(
+    calls: &[Call],
+    changes: &[Change],
+    sizes: &[u64],
+) -> Result<u64, String> {
     let named_early = |change: &&Change| {
         change.began < change.counts_from && !change.is_durable_at(change.counts_from)
     };
@@ -54,7 +60,7 @@ fn check(calls: &[Call], changes: &[Change], sizes: &[u64]) -> Result<u64, Strin
     let mut acknowledged = 0;
     let mut submitted: (usize, u64) = (0, 0);
     for call in calls.iter().filter(|call| call.name == "write") {
-        let line = call.text().trim_end_matches("\\n");
+        let line = call.first_quoted_arg().trim_end_matches("\\n");
         if let Some(number) = line.strip_prefix("submit ") {
             let number = number.parse().unwrap();
             if number == submitted.0 + 1 {
@@ -93,7 +99,7 @@ fn check(calls: &[Call], changes: &[Change], sizes: &[u64]) -> Result<u64, Strin
 }
 
 /// The check finds each of these faults in a trace, and none in a correct trace.
-pub(crate) fn is_noticed() {
+pub(crate) fn checker_detects_faults() {
     let fine = [
         r#"7 pwrite64(5</d/spare-0.tmp>, "\0"..., 4096, 0) = 4096"#,
         r#"7 fdatasync(5</d/spare-0.tmp>) = 0"#,
@@ -114,7 +120,7 @@ pub(crate) fn is_noticed() {
             .enumerate()
             .map(|(at, line)| line.replacen(' ', &format!(" 1.{at:06} "), 1));
         let calls = strace::parse(&timed.collect::<Vec<_>>().join("\n"));
-        check(&calls, &changes(&calls), &[900])
+        check_acks_follow_syncs(&calls, &changes(&calls), &[900])
     };
     assert_eq!(judge(&fine), Ok(1));
     let changed = |change: fn(&mut Vec<&'static str>)| {

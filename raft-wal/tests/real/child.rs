@@ -19,7 +19,7 @@ use std::sync::mpsc::{Receiver, channel};
 use raft_core::{Payload, Write};
 use raft_wal::{Completion, Opened, Wal, WalConfig};
 
-use crate::support::{Random, Twin, command, config, twin_of, with};
+use crate::support::{LogModel, Random, command, config, configure, model_of};
 
 /// The first argument that makes this program the child.
 pub(crate) const RUN_CHILD: &str = "run-child";
@@ -40,7 +40,7 @@ pub(crate) struct Plan {
 
 impl Plan {
     pub(crate) fn config(&self) -> WalConfig {
-        with(config_in(&self.dir), |it| it.segment_bytes = self.segment_bytes)
+        configure(config_in(&self.dir), |it| it.segment_bytes = self.segment_bytes)
     }
 
     pub(crate) fn arguments(&self) -> Vec<String> {
@@ -61,18 +61,18 @@ impl Plan {
 }
 
 pub(crate) fn config_in(dir: &Path) -> WalConfig {
-    with(config(), |it| it.dir = dir.to_owned())
+    configure(config(), |it| it.dir = dir.to_owned())
 }
 
 /// The writes of one life, the same for parent and child.
 pub(crate) struct Script {
     random: Random,
     /// The expected content of the log after the writes so far.
-    pub(crate) twin: Twin,
+    pub(crate) twin: LogModel,
 }
 
 impl Script {
-    pub(crate) fn new(seed: u64, start: Twin) -> Self {
+    pub(crate) fn new(seed: u64, start: LogModel) -> Self {
         Self { random: Random(seed), twin: start }
     }
 
@@ -100,7 +100,7 @@ pub(crate) fn payload_bytes(write: &Write) -> u64 {
 }
 
 /// Prints one line, in one system call.
-fn say(line: impl Display) {
+fn print_line(line: impl Display) {
     // Without its parent the child has nothing to do.
     std::io::stdout().write_all(format!("{line}\n").as_bytes()).expect("the parent is there");
 }
@@ -112,25 +112,25 @@ pub(crate) fn run(arguments: &[String]) -> ExitCode {
     let on_completion = move |completion| match completion {
         Completion::Durable(_receipt) => {
             acknowledged += 1;
-            say(format_args!("ack {acknowledged}"));
+            print_line(format_args!("ack {acknowledged}"));
             let _ = tell.send(());
         }
-        Completion::Failed(error) => say(format_args!("failed {error}")),
-        Completion::Damaged(repair) => say(format_args!("damaged {repair:?}")),
+        Completion::Failed(error) => print_line(format_args!("failed {error}")),
+        Completion::Damaged(repair) => print_line(format_args!("damaged {repair:?}")),
     };
     let Opened { wal, restored, .. } = match Wal::open(plan.config(), on_completion) {
         Ok(opened) => opened,
         Err(error) => {
-            say(format_args!("refused {error}"));
+            print_line(format_args!("refused {error}"));
             return ExitCode::FAILURE;
         }
     };
-    say("opened");
-    let script = Script::new(plan.seed, twin_of(&restored));
+    print_line("opened");
+    let script = Script::new(plan.seed, model_of(&restored));
     submit_all(&plan, script, &wal, &told);
     match wal.close() {
         Ok(()) => {
-            say("done");
+            print_line("done");
             ExitCode::SUCCESS
         }
         Err(_) => ExitCode::FAILURE,
@@ -147,7 +147,7 @@ fn submit_all(plan: &Plan, mut script: Script, wal: &Wal, acknowledgements: &Rec
         let burst = (1 + random.below(plan.burst_max)).min(plan.writes - submitted);
         let writes: Vec<Write> = (0..burst).map(|_| script.next_write()).collect();
         submitted += burst;
-        say(format_args!("submit {submitted}"));
+        print_line(format_args!("submit {submitted}"));
         writes.into_iter().for_each(|write| wal.submit(write));
         let in_flight = random.below(plan.burst_max);
         while submitted - acknowledged > in_flight {
@@ -160,15 +160,15 @@ fn submit_all(plan: &Plan, mut script: Script, wal: &Wal, acknowledgements: &Rec
 }
 
 /// A running child, for its parent.
-pub(crate) struct Running {
+pub(crate) struct ChildProcess {
     child: Child,
     lines: BufReader<ChildStdout>,
-    pub(crate) said: Said,
+    pub(crate) said: ChildReport,
 }
 
 /// The reports of a child so far.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Said {
+pub(crate) struct ChildReport {
     pub(crate) opened: bool,
     pub(crate) submitted: u64,
     pub(crate) acknowledged: u64,
@@ -177,7 +177,7 @@ pub(crate) struct Said {
     pub(crate) done: bool,
 }
 
-impl Running {
+impl ChildProcess {
     /// Starts this program as the child; `under` precedes it on the command line, for instance
     /// `strace` and its options.
     pub(crate) fn start(plan: &Plan, under: &[String]) -> Self {
@@ -193,11 +193,11 @@ impl Running {
         command.args(plan.arguments()).stdin(Stdio::null()).stdout(Stdio::piped());
         let mut child = command.spawn().unwrap();
         let lines = BufReader::new(child.stdout.take().unwrap());
-        Self { child, lines, said: Said::default() }
+        Self { child, lines, said: ChildReport::default() }
     }
 
     /// Reads one more line; false when the child has ended.
-    fn hear(&mut self) -> bool {
+    fn read_report_line(&mut self) -> bool {
         let mut line = String::new();
         self.lines.read_line(&mut line).unwrap();
         // Ignore an incomplete line of a killed process.
@@ -225,32 +225,34 @@ impl Running {
     }
 
     /// Reads until the log is open and this many writes are acknowledged, or the child has ended.
-    pub(crate) fn wait_for(&mut self, acknowledged: u64) {
-        while (!self.said.opened || self.said.acknowledged < acknowledged) && self.hear() {}
+    pub(crate) fn wait_for_acks(&mut self, acknowledged: u64) {
+        while (!self.said.opened || self.said.acknowledged < acknowledged)
+            && self.read_report_line()
+        {}
     }
 
     /// Reads until the child is about to submit something, or has ended.
     pub(crate) fn wait_for_submission(&mut self) {
         let submitted = self.said.submitted;
-        while self.said.submitted == submitted && self.hear() {}
+        while self.said.submitted == submitted && self.read_report_line() {}
     }
 
     /// Kills the child, and returns all its reports.
-    pub(crate) fn kill(mut self) -> Said {
+    pub(crate) fn kill(mut self) -> ChildReport {
         // It may have ended by itself.
         let _ = self.child.kill();
         self.finish()
     }
 
     /// Waits for the child to end, and returns all its reports.
-    pub(crate) fn finish(mut self) -> Said {
-        while self.hear() {}
+    pub(crate) fn finish(mut self) -> ChildReport {
+        while self.read_report_line() {}
         self.child.wait().unwrap();
         self.said.clone()
     }
 }
 
-impl Drop for Running {
+impl Drop for ChildProcess {
     fn drop(&mut self) {
         // A test may have panicked.
         let _ = self.child.kill();
@@ -260,7 +262,12 @@ impl Drop for Running {
 
 /// The number of writes after which the log equals the restored one: at least the acknowledged
 /// ones, at most the submitted ones. `None` if there is no such number.
-pub(crate) fn prefix(seed: u64, start: &Twin, said: &Said, restored: &Twin) -> Option<u64> {
+pub(crate) fn matching_prefix_len(
+    seed: u64,
+    start: &LogModel,
+    said: &ChildReport,
+    restored: &LogModel,
+) -> Option<u64> {
     let mut script = Script::new(seed, start.clone());
     for number in 0..=said.submitted {
         if number >= said.acknowledged && script.twin == *restored {

@@ -13,43 +13,43 @@ use raft_wal::{Completion, FileDisk, Log, OpenError, Opened, Space, Wal, WalConf
 
 use super::child::config_in;
 use super::loop_device::FileSystem;
-use crate::scratch;
-use crate::support::{Twin, command, node, twin_of, with};
+use crate::scratch_dir;
+use crate::support::{LogModel, command, configure, model_of, node};
 
 const FILE_SYSTEM_BYTES: u64 = 16 << 20;
 const SEGMENT_BYTES: u64 = 64 << 10;
 /// An entry takes as much room as a vote: one sector. So if one finds no room, neither does the
 /// other, except in the reserve for votes.
 const ENTRY_BYTES: usize = 100;
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 /// How often to check whether a write waits for room.
 const POLL: Duration = Duration::from_millis(5);
 
 pub(crate) fn run() {
-    let dir = scratch("full_disk");
+    let dir = scratch_dir("full_disk");
     let mut file_system = FileSystem::create(&dir, FILE_SYSTEM_BYTES);
     let mounted = file_system.mount().to_owned();
-    let config = with(config_in(&mounted.join("log")), |it| it.segment_bytes = SEGMENT_BYTES);
+    let config = configure(config_in(&mounted.join("log")), |it| it.segment_bytes = SEGMENT_BYTES);
     let filler = mounted.join("filler");
 
     let mut node = Node::start(&config);
     for _ in 0..2 {
-        fill(&filler);
-        let waiting = node.write_until_one_waits();
+        fill_disk(&filler);
+        let waiting = node.write_until_blocked();
         assert_eq!(node.wal.space(), Space::Low);
         fs::remove_file(&filler).unwrap();
         // The log continues by itself.
-        node.wait_for(waiting);
+        node.wait_for_ack(waiting);
         assert_eq!(node.wal.space(), Space::Ample);
         // It continues over several segments.
         (0..200).for_each(|_| node.write_and_wait());
     }
     // The log may refuse to start on a full disk, if it reports that and loses nothing.
-    fill(&filler);
-    node.write_until_one_waits();
+    fill_disk(&filler);
+    node.write_until_blocked();
     let acknowledged = node.stop();
     match Log::open(Arc::new(FileDisk::open(&config.dir).unwrap()), &config) {
-        Ok(opened) => assert!(twin_of(&opened.restored) == acknowledged),
+        Ok(opened) => assert!(model_of(&opened.restored) == acknowledged),
         Err(OpenError::Io { source, .. }) => assert_eq!(source.kind(), ErrorKind::StorageFull),
         Err(error) => panic!("{error}"),
     }
@@ -58,9 +58,9 @@ pub(crate) fn run() {
     assert!(node.twin == acknowledged, "what was acknowledged before the disk was full is there");
 
     // The power goes while the disk is full and a write waits.
-    fill(&filler);
-    node.write_until_one_waits();
-    file_system.switch().cut();
+    fill_disk(&filler);
+    node.write_until_blocked();
+    file_system.power_switch().cut_power();
     let acknowledged = node.stop();
     file_system.unmount();
     file_system.mount();
@@ -74,7 +74,7 @@ pub(crate) fn run() {
 }
 
 /// Takes all free space.
-fn fill(filler: &Path) {
+fn fill_disk(filler: &Path) {
     let mut file = File::create(filler).unwrap();
     for bytes in [1 << 20, 64 << 10, 1 << 10] {
         let zeros = vec![0; bytes];
@@ -93,7 +93,7 @@ struct Node {
     wal: Wal,
     completions: Receiver<Completion>,
     /// The expected content of the log after all submitted writes.
-    twin: Twin,
+    twin: LogModel,
     submitted: u64,
     acknowledged: u64,
 }
@@ -105,7 +105,7 @@ impl Node {
         let opened = Wal::open(config.clone(), on_completion).unwrap();
         let Opened { wal, restored, report, .. } = opened;
         assert!(report.damage.is_none(), "{report:?}");
-        Self { wal, completions, twin: twin_of(&restored), submitted: 0, acknowledged: 0 }
+        Self { wal, completions, twin: model_of(&restored), submitted: 0, acknowledged: 0 }
     }
 
     /// Submits a vote in a new term and an entry of that term, at once.
@@ -124,7 +124,7 @@ impl Node {
     }
 
     /// Takes one completion; false if there is none within this time.
-    fn hear(&mut self, timeout: Duration) -> bool {
+    fn receive_completion(&mut self, timeout: Duration) -> bool {
         match self.completions.recv_timeout(timeout) {
             Ok(Completion::Durable(_receipt)) => self.acknowledged += 1,
             Ok(other) => panic!("a full disk is no failure: {other:?}"),
@@ -133,29 +133,33 @@ impl Node {
         true
     }
 
-    fn wait_for(&mut self, write: u64) {
-        let deadline = Instant::now() + PATIENCE;
+    fn wait_for_ack(&mut self, write: u64) {
+        let deadline = Instant::now() + TIMEOUT;
         while self.acknowledged < write {
             let left = deadline.saturating_duration_since(Instant::now());
-            assert!(self.hear(left), "{} of {write} are acknowledged", self.acknowledged);
+            assert!(
+                self.receive_completion(left),
+                "{} of {write} are acknowledged",
+                self.acknowledged
+            );
         }
     }
 
     fn write_and_wait(&mut self) {
         self.submit_vote_and_entry();
-        self.wait_for(self.submitted);
+        self.wait_for_ack(self.submitted);
     }
 
     /// Writes votes and entries until there is no room for an entry. The vote before it is still
     /// acknowledged. Returns the number of the waiting write.
-    fn write_until_one_waits(&mut self) -> u64 {
+    fn write_until_blocked(&mut self) -> u64 {
         let waits = self.wal.stats().waits_for_space;
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         loop {
             self.submit_vote_and_entry();
             // The vote must be acknowledged.
-            self.wait_for(self.submitted - 1);
-            while !self.hear(POLL) {
+            self.wait_for_ack(self.submitted - 1);
+            while !self.receive_completion(POLL) {
                 if self.wal.stats().waits_for_space > waits {
                     return self.submitted;
                 }
@@ -165,7 +169,7 @@ impl Node {
     }
 
     /// Drops the waiting entry, and returns the log without it.
-    fn stop(self) -> Twin {
+    fn stop(self) -> LogModel {
         let Self { wal, mut twin, submitted, acknowledged, .. } = self;
         assert_eq!(acknowledged + 1, submitted);
         assert!(wal.close().is_err(), "something was not done");

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 /// How long an unmount may fail because the file system is busy: a killed process needs a moment to
 /// end.
-const PATIENCE: Duration = Duration::from_secs(10);
+const UNMOUNT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Calls `EXT4_IOC_SHUTDOWN` with `EXT4_GOING_FLAGS_NOLOGFLUSH`: from then on neither data nor the
 /// journal reach the disk. It is Perl because an `ioctl` needs `unsafe`, which this crate forbids.
@@ -23,7 +23,7 @@ const CUT_POWER: &str = r#"
 "#;
 
 /// Why this machine cannot cut the power of a file system, if so.
-pub(crate) fn missing() -> Option<String> {
+pub(crate) fn skip_reason() -> Option<String> {
     if !cfg!(target_os = "linux") {
         return Some("power cuts need Linux".to_owned());
     }
@@ -51,7 +51,7 @@ fn output_of(program: &str, arguments: &[&str]) -> Result<String, String> {
     Ok(String::from_utf8_lossy(&stdout).into_owned())
 }
 
-fn must(program: &str, arguments: &[&str]) {
+fn run_or_panic(program: &str, arguments: &[&str]) {
     output_of(program, arguments).unwrap_or_else(|error| panic!("{error}"));
 }
 
@@ -69,7 +69,7 @@ impl FileSystem {
         fs::create_dir_all(&mount_point).unwrap();
         let _ = fs::remove_file(&image);
         fs::File::create_new(&image).unwrap().set_len(bytes).unwrap();
-        must("mkfs.ext4", &["-q", "-F", image.to_str().unwrap()]);
+        run_or_panic("mkfs.ext4", &["-q", "-F", image.to_str().unwrap()]);
         Self { image, mount_point, mounted: false }
     }
 
@@ -78,26 +78,26 @@ impl FileSystem {
         assert!(!self.mounted);
         let [image, mount_point] = [&self.image, &self.mount_point].map(|p| p.to_str().unwrap());
         // The mount removes its loop device when it ends.
-        must("mount", &["-t", "ext4", "-o", "loop", image, mount_point]);
+        run_or_panic("mount", &["-t", "ext4", "-o", "loop", image, mount_point]);
         self.mounted = true;
         &self.mount_point
     }
 
     /// Prepares a power cut of the mounted file system.
-    pub(crate) fn switch(&self) -> Switch {
+    pub(crate) fn power_switch(&self) -> PowerSwitch {
         let mut perl = Command::new("perl");
         perl.args(["-e", CUT_POWER]).arg(&self.mount_point);
         let mut perl = perl.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
         let mut ready = String::new();
         BufReader::new(perl.stdout.take().unwrap()).read_line(&mut ready).unwrap();
         assert_eq!(ready, "ready\n", "perl cannot open the file system");
-        Switch(perl)
+        PowerSwitch(perl)
     }
 
     /// Unmounts the file system; data not written before a cut is lost. Waits for killed processes
     /// that still hold files.
     pub(crate) fn unmount(&mut self) {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + UNMOUNT_TIMEOUT;
         while let Err(error) = output_of("umount", &[self.mount_point.to_str().unwrap()]) {
             assert!(Instant::now() < deadline, "{error}");
             sleep(Duration::from_millis(1));
@@ -116,11 +116,11 @@ impl Drop for FileSystem {
 }
 
 /// Cuts the power of a file system, within microseconds.
-pub(crate) struct Switch(Child);
+pub(crate) struct PowerSwitch(Child);
 
-impl Switch {
+impl PowerSwitch {
     /// Returns when the power is off.
-    pub(crate) fn cut(mut self) {
+    pub(crate) fn cut_power(mut self) {
         self.0.stdin.take().unwrap().write_all(b"\n").unwrap();
         let status = self.0.wait().unwrap();
         assert!(status.success(), "the power could not be cut: {status}");

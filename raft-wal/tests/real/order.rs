@@ -46,19 +46,19 @@ pub(crate) fn changes(calls: &[Call]) -> Vec<Change> {
         if call.name.starts_with("pwrite") {
             let bytes = call.result.and_then(|bytes| u64::try_from(bytes).ok()).unwrap_or(0);
             let (what, file) = (format!("{} bytes to {}", bytes, call.file_name()), call.file());
-            let file = files.at(file);
+            let file = files.file_id(file);
             pending.push(Pending::new(call, what, bytes, file));
         } else if call.name.starts_with("rename") && call.result == Some(0) {
-            let (from, to) = (call.quoted(0), call.quoted(1));
+            let (from, to) = (call.quoted_arg(0), call.quoted_arg(1));
             files.rename(from, to, call.began);
             if is_segment(to) {
                 let directory = Path::new(to).parent().and_then(Path::to_str).unwrap_or_default();
-                let file = files.at(directory);
+                let file = files.file_id(directory);
                 files.counts_from[file] = Some(0);
                 pending.push(Pending::new(call, format!("the name {to}"), 0, file));
             }
         } else if matches!(call.name.as_str(), "fsync" | "fdatasync") && call.result == Some(0) {
-            let file = files.at(call.file());
+            let file = files.file_id(call.file());
             let covered = pending.iter_mut().filter(|it| it.file == file && it.ended < call.began);
             for Pending { change, .. } in covered {
                 // The sync that returns first counts; the calls are in the order of their
@@ -94,7 +94,7 @@ struct Files {
 }
 
 impl Files {
-    fn at(&mut self, path: &str) -> usize {
+    fn file_id(&mut self, path: &str) -> usize {
         if let Some(&file) = self.by_path.get(path) {
             return file;
         }
@@ -105,7 +105,7 @@ impl Files {
     }
 
     fn rename(&mut self, from: &str, to: &str, moment: u64) {
-        let file = self.at(from);
+        let file = self.file_id(from);
         self.by_path.remove(from);
         self.by_path.insert(to.to_owned(), file);
         if is_segment(to) {

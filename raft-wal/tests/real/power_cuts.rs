@@ -11,10 +11,10 @@ use std::time::{Duration, Instant};
 use raft_wal::{FileDisk, Log, RecoveryReport};
 use rustix::fs::{Advice, fadvise};
 
-use super::child::{Plan, Running, prefix};
+use super::child::{ChildProcess, Plan, matching_prefix_len};
 use super::loop_device::FileSystem;
-use crate::scratch;
-use crate::support::{Random, Twin, twin_of};
+use crate::scratch_dir;
+use crate::support::{LogModel, Random, model_of};
 
 const FILE_SYSTEM_BYTES: u64 = 64 << 20;
 /// A log is replaced after this many lives or bytes, because it is never compacted here.
@@ -24,7 +24,7 @@ const SEGMENT_BYTES: [u64; 4] = [16 << 10, 64 << 10, 256 << 10, 1 << 20];
 
 /// The effects of the cuts: a run without any proves nothing.
 #[derive(Debug, Default)]
-struct Seen {
+struct CutEffects {
     cuts: u64,
     /// The child had not opened its log yet.
     while_opening: u64,
@@ -44,10 +44,10 @@ pub(crate) fn run() {
     let cuts = number("POWER_CUTS").unwrap_or(50);
     let seed = number("POWER_CUTS_SEED").unwrap_or_else(|| u64::from(std::process::id()));
     eprintln!("POWER_CUTS={cuts} POWER_CUTS_SEED={seed}");
-    let dir = scratch("power_cuts");
-    let (mut random, mut seen, started) = (Random(seed), Seen::default(), Instant::now());
+    let dir = scratch_dir("power_cuts");
+    let (mut random, mut seen, started) = (Random(seed), CutEffects::default(), Instant::now());
     while seen.cuts < cuts {
-        one_file_system(&dir, &mut random, &mut seen, cuts);
+        run_on_new_file_system(&dir, &mut random, &mut seen, cuts);
     }
     eprintln!("{seen:?} in {:.1} s", started.elapsed().as_secs_f64());
     assert!(seen.lost > 0, "no cut ever lost anything, so none was one: {seen:?}");
@@ -56,10 +56,10 @@ pub(crate) fn run() {
 }
 
 /// Tests a new log through several lives that all end with a power cut.
-fn one_file_system(dir: &Path, random: &mut Random, seen: &mut Seen, cuts: u64) {
+fn run_on_new_file_system(dir: &Path, random: &mut Random, seen: &mut CutEffects, cuts: u64) {
     let mut file_system = FileSystem::create(dir, FILE_SYSTEM_BYTES);
     let segment_bytes = SEGMENT_BYTES[random.below(4) as usize];
-    let mut log = Twin::default();
+    let mut log = LogModel::default();
     let mut mounted = file_system.mount().to_owned();
     for _ in 0..LIVES_MAX {
         let plan = Plan {
@@ -69,16 +69,16 @@ fn one_file_system(dir: &Path, random: &mut Random, seen: &mut Seen, cuts: u64) 
             burst_max: [1, 8, 64, 64][random.below(4) as usize],
             writes: u64::MAX,
         };
-        let moment = Moment::random(random);
-        let mut child = Running::start(&plan, &[]);
-        let switch = file_system.switch();
+        let moment = CutTiming::random(random);
+        let mut child = ChildProcess::start(&plan, &[]);
+        let switch = file_system.power_switch();
         let flusher = moment.flushing.then(|| Flusher::start(&plan.dir));
         if let Some(acknowledged) = moment.acknowledged {
-            child.wait_for(acknowledged);
+            child.wait_for_acks(acknowledged);
             child.wait_for_submission();
         }
         sleep(moment.delay);
-        switch.cut();
+        switch.cut_power();
         drop(flusher);
         let said = child.kill();
         file_system.unmount();
@@ -86,7 +86,7 @@ fn one_file_system(dir: &Path, random: &mut Random, seen: &mut Seen, cuts: u64) 
 
         let context = || format!("cut {}: {plan:?} {moment:?} {said:?}", seen.cuts + 1);
         let (restored, report) = recover_copy(&plan, &dir.join("copy"), &context);
-        let Some(number) = prefix(plan.seed, &log, &said, &restored) else {
+        let Some(number) = matching_prefix_len(plan.seed, &log, &said, &restored) else {
             let (term, entries) = (restored.hard_state.term, restored.entries.len());
             panic!("{}: restored {entries} entries, {term}, {report:?}", context());
         };
@@ -107,7 +107,7 @@ fn one_file_system(dir: &Path, random: &mut Random, seen: &mut Seen, cuts: u64) 
 
 /// The moment of a power cut.
 #[derive(Debug)]
-struct Moment {
+struct CutTiming {
     /// The delay counts from the first submission after this many acknowledgements; with `None`,
     /// from the start of the child.
     acknowledged: Option<u64>,
@@ -116,7 +116,7 @@ struct Moment {
     flushing: bool,
 }
 
-impl Moment {
+impl CutTiming {
     fn random(random: &mut Random) -> Self {
         // A start takes some milliseconds, a write some hundred microseconds.
         let (acknowledged, micros) = match random.below(5) {
@@ -174,7 +174,11 @@ fn flush_newest(log: &Path) {
 }
 
 /// Recovers a copy. The next child recovers the original, and a cut may interrupt that too.
-fn recover_copy(plan: &Plan, copy: &Path, context: &dyn Fn() -> String) -> (Twin, RecoveryReport) {
+fn recover_copy(
+    plan: &Plan,
+    copy: &Path,
+    context: &dyn Fn() -> String,
+) -> (LogModel, RecoveryReport) {
     let _ = fs::remove_dir_all(copy);
     fs::create_dir(copy).unwrap();
     if let Ok(files) = fs::read_dir(&plan.dir) {
@@ -189,5 +193,5 @@ fn recover_copy(plan: &Plan, copy: &Path, context: &dyn Fn() -> String) -> (Twin
     let RecoveryReport { damage, limping, snapshots_damaged, .. } = &opened.report;
     // A power cut damages nothing that was durable.
     assert!(damage.is_none() && !limping && *snapshots_damaged == 0, "{}", context());
-    (twin_of(&opened.restored), opened.report)
+    (model_of(&opened.restored), opened.report)
 }

@@ -8,7 +8,7 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 
 /// Why `strace` does not work here, if so.
-pub(crate) fn missing() -> Option<String> {
+pub(crate) fn skip_reason() -> Option<String> {
     let mut strace = Command::new("strace");
     strace.args(["-f", "-o", "/dev/null", "-e", "trace=fdatasync", "true"]).stdin(Stdio::null());
     match strace.output() {
@@ -60,12 +60,12 @@ impl Call {
     }
 
     /// The first quoted argument as printed, escapes and all, without the quotes.
-    pub(crate) fn text(&self) -> &str {
-        self.quoted(0)
+    pub(crate) fn first_quoted_arg(&self) -> &str {
+        self.quoted_arg(0)
     }
 
     /// The quoted argument with this number. No earlier argument here contains quotes.
-    pub(crate) fn quoted(&self, number: usize) -> &str {
+    pub(crate) fn quoted_arg(&self, number: usize) -> &str {
         self.arguments.split('"').nth(2 * number + 1).unwrap_or_default()
     }
 }
@@ -77,12 +77,12 @@ pub(crate) fn parse(trace: &str) -> Vec<Call> {
     // The index of the unfinished call of each thread.
     let mut unfinished = std::collections::BTreeMap::<&str, usize>::new();
     for line in trace.lines() {
-        let Some((thread, time, what)) = split(line) else { continue };
+        let Some((thread, time, what)) = split_line(line) else { continue };
         if let Some(rest) = what.strip_prefix("<... ") {
             if let (Some(place), Some((_, rest))) =
                 (unfinished.remove(thread), rest.split_once(" resumed>"))
             {
-                finish(&mut calls[place], rest);
+                parse_call_end(&mut calls[place], rest);
                 calls[place].ended = time;
             }
         } else if let Some((name, rest)) = what.split_once('(')
@@ -100,7 +100,7 @@ pub(crate) fn parse(trace: &str) -> Vec<Call> {
                 call.arguments = arguments.to_owned();
                 unfinished.insert(thread, calls.len());
             } else {
-                let took = finish(&mut call, rest);
+                let took = parse_call_end(&mut call, rest);
                 call.ended = time + took;
             }
             calls.push(call);
@@ -110,24 +110,25 @@ pub(crate) fn parse(trace: &str) -> Vec<Call> {
 }
 
 /// Splits a line into thread, time in microseconds, and event.
-fn split(line: &str) -> Option<(&str, u64, &str)> {
+fn split_line(line: &str) -> Option<(&str, u64, &str)> {
     let (thread, rest) = line.split_once(' ')?;
     let (time, what) = rest.trim_start().split_once(' ')?;
-    Some((thread, micros(time)?, what))
+    Some((thread, parse_micros(time)?, what))
 }
 
 /// Parses seconds with six decimals.
-fn micros(seconds: &str) -> Option<u64> {
+fn parse_micros(seconds: &str) -> Option<u64> {
     let (seconds, fraction) = seconds.split_once('.')?;
     Some(seconds.parse::<u64>().ok()? * 1_000_000 + fraction.parse::<u64>().ok()?)
 }
 
 /// Adds the rest of a call: missing arguments, and `) = result <time>`. Returns its duration.
-fn finish(call: &mut Call, rest: &str) -> u64 {
+fn parse_call_end(call: &mut Call, rest: &str) -> u64 {
     let Some((arguments, result)) = rest.rsplit_once(" = ") else { return 0 };
     call.arguments.push_str(arguments.trim_end().trim_end_matches(')'));
     call.result = result.split(' ').next().and_then(|number| number.parse().ok());
     call.injected = result.contains("(INJECTED)");
-    let took = result.rsplit_once('<').and_then(|(_, took)| micros(took.trim_end_matches('>')));
+    let took =
+        result.rsplit_once('<').and_then(|(_, took)| parse_micros(took.trim_end_matches('>')));
     took.unwrap_or(0)
 }

@@ -7,11 +7,11 @@ use std::sync::Arc;
 
 use raft_wal::{FileDisk, Log};
 
-use super::child::{Plan, Running, Said, prefix};
+use super::child::{ChildProcess, ChildReport, Plan, matching_prefix_len};
 use super::order::CALLS;
 use super::strace::{self, Call};
-use crate::scratch;
-use crate::support::{Twin, twin_of};
+use crate::scratch_dir;
+use crate::support::{LogModel, model_of};
 
 /// The syncs of each thread that fail, by number; a run has some hundred of the first kind.
 const FDATASYNCS: [u64; 10] = [1, 2, 3, 4, 5, 8, 13, 21, 34, 55];
@@ -21,30 +21,31 @@ pub(crate) fn run() {
     let (mut failures, mut refusals) = (0, 0);
     let cases = FDATASYNCS.map(|number| ("fdatasync", number)).into_iter();
     for (call, number) in cases.chain(FSYNCS.map(|number| ("fsync", number))) {
-        let dir = scratch("sync_errors");
+        let dir = scratch_dir("sync_errors");
         let log = dir.join("log");
         let plan =
             Plan { dir: log, seed: number, segment_bytes: 16 << 10, burst_max: 4, writes: 200 };
         let inject = format!("inject={call}:error=EIO:when={number}");
         let trace = dir.join("trace");
         let strace = strace::command(&trace, &format!("write,{CALLS}"), &["-e", &inject]);
-        let said = Running::start(&plan, &strace).finish();
+        let said = ChildProcess::start(&plan, &strace).finish();
         let calls = strace::parse(&fs::read_to_string(&trace).unwrap());
         let context = format!("{inject}: {said:?}; see {}", trace.display());
-        check(&calls, &said, &context);
+        check_stop_after_failed_sync(&calls, &said, &context);
         failures += said.failed.len();
         refusals += usize::from(said.refused.is_some());
 
         let disk = Arc::new(FileDisk::open(&plan.dir).unwrap());
         let restored = Log::open(disk, &plan.config()).expect(&context).restored;
-        prefix(plan.seed, &Twin::default(), &said, &twin_of(&restored)).expect(&context);
+        matching_prefix_len(plan.seed, &LogModel::default(), &said, &model_of(&restored))
+            .expect(&context);
         fs::remove_dir_all(&dir).unwrap();
     }
     eprintln!("{failures} logs failed, {refusals} were not opened");
     assert!(failures > 5 && refusals > 2, "{failures} failures, {refusals} refusals");
 }
 
-fn check(calls: &[Call], said: &Said, context: &str) {
+fn check_stop_after_failed_sync(calls: &[Call], said: &ChildReport, context: &str) {
     let injected: Vec<&Call> = calls.iter().filter(|call| call.injected).collect();
     assert!(!injected.is_empty(), "no sync failed: {context}");
     for failed in &injected {
@@ -55,11 +56,13 @@ fn check(calls: &[Call], said: &Said, context: &str) {
         assert_eq!(again, None, "synced again: {context}");
     }
     // The log does not need a segment whose preparation in the background failed.
-    let fatal = injected.iter().find(|call| !is_spare(call.file()));
+    let fatal = injected.iter().find(|call| !is_preallocated(call.file()));
     match fatal {
         Some(fatal) => {
             let acknowledged = calls.iter().find(|call| {
-                call.name == "write" && call.began > fatal.ended && call.text().starts_with("ack")
+                call.name == "write"
+                    && call.began > fatal.ended
+                    && call.first_quoted_arg().starts_with("ack")
             });
             assert_eq!(acknowledged, None, "acknowledged after a failure: {context}");
             let told = said.failed.len() + usize::from(said.refused.is_some());
@@ -73,6 +76,6 @@ fn check(calls: &[Call], said: &Said, context: &str) {
     }
 }
 
-fn is_spare(path: &str) -> bool {
+fn is_preallocated(path: &str) -> bool {
     Path::new(path).extension().is_some_and(|extension| extension == "tmp")
 }

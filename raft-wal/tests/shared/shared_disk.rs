@@ -71,20 +71,20 @@ struct Model {
 
 /// How a life ended.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum End {
+enum BootEnd {
     InOrder,
     Failed,
     PowerCut,
 }
 
 /// A life of the process.
-struct Life {
+struct Boot {
     disks: BTreeMap<u64, Arc<dyn Disk>>,
     open: BTreeMap<Name, OpenFile>,
     shared: SharedDisk,
 }
 
-fn stamp(number: u64, unit: usize, version: u64) -> [u8; UNIT_BYTES] {
+fn stamped_block(number: u64, unit: usize, version: u64) -> [u8; UNIT_BYTES] {
     let mut bytes = [version as u8; UNIT_BYTES];
     for (place, word) in [number + 1, unit as u64, version].into_iter().enumerate() {
         bytes[place * 8..][..8].copy_from_slice(&word.to_le_bytes());
@@ -114,12 +114,12 @@ impl Model {
         }
     }
 
-    fn name(&mut self) -> Name {
+    fn random_name(&mut self) -> Name {
         let group = GROUPS[self.random.below(3) as usize];
         (group, NAMES[self.random.below(4) as usize])
     }
 
-    fn touch(&mut self, name: Name) {
+    fn mark_name_changed(&mut self, name: Name) {
         self.touched.insert(name);
         self.doubtful.remove(&name);
     }
@@ -128,7 +128,7 @@ impl Model {
         self.versions += 1;
         let version = self.versions;
         let bytes: Vec<u8> =
-            units.clone().flat_map(|unit| stamp(open.number, unit, version)).collect();
+            units.clone().flat_map(|unit| stamped_block(open.number, unit, version)).collect();
         let start = units.start * UNIT_BYTES;
         // The data may be there whether or not the write fails.
         self.contents[open.number as usize].write(units, version);
@@ -142,12 +142,12 @@ impl Model {
     }
 
     /// Runs a random operation of a log.
-    fn step(&mut self, life: &mut Life) -> io::Result<()> {
-        let name = self.name();
+    fn step(&mut self, life: &mut Boot) -> io::Result<()> {
+        let name = self.random_name();
         let disk = Arc::clone(&life.disks[&name.0]);
         match self.random.below(24) {
             0 | 1 if !self.names.contains_key(&name) => {
-                self.touch(name);
+                self.mark_name_changed(name);
                 let number = self.contents.len() as u64;
                 self.contents.push(Content::new());
                 let open = OpenFile { number, file: disk.create(name.1)? };
@@ -161,7 +161,7 @@ impl Model {
             2 if self.names.contains_key(&name) => {
                 let to = (name.0, NAMES[self.random.below(4) as usize]);
                 if to != name {
-                    [name, to].into_iter().for_each(|name| self.touch(name));
+                    [name, to].into_iter().for_each(|name| self.mark_name_changed(name));
                     disk.rename(name.1, to.1)?;
                     let number = self.names.remove(&name).unwrap();
                     self.names.insert(to, number);
@@ -170,7 +170,7 @@ impl Model {
                 }
             }
             3 if self.names.contains_key(&name) => {
-                self.touch(name);
+                self.mark_name_changed(name);
                 disk.remove(name.1)?;
                 self.names.remove(&name);
                 if self.random.one_in(2) {
@@ -205,7 +205,7 @@ impl Model {
     }
 
     /// Checks all files after a life with this end.
-    fn check(&mut self, life: &Life, end: End, context: &str) {
+    fn check_files(&mut self, life: &Boot, end: BootEnd, context: &str) {
         let (mut found, mut empty) = (BTreeMap::new(), Vec::new());
         for (&group, disk) in &life.disks {
             for name in disk.list().unwrap() {
@@ -216,7 +216,7 @@ impl Model {
                 }
             }
         }
-        if end == End::InOrder {
+        if end == BootEnd::InOrder {
             assert_eq!(found, self.names, "{context}");
             return;
         }
@@ -227,7 +227,7 @@ impl Model {
             }
         }
         self.names.clone_from(&found);
-        if end == End::PowerCut {
+        if end == BootEnd::PowerCut {
             self.durable_names = found;
             self.doubtful.clear();
         } else {
@@ -235,13 +235,19 @@ impl Model {
         }
         self.touched.clear();
         for name in empty {
-            self.touch(name);
+            self.mark_name_changed(name);
             life.disks[&name.0].remove(name.1).unwrap();
         }
     }
 
     /// Identifies the file by its content; `None` if it is empty and was never durable.
-    fn check_file(&mut self, disk: &dyn Disk, name: &str, end: End, context: &str) -> Option<u64> {
+    fn check_file(
+        &mut self,
+        disk: &dyn Disk,
+        name: &str,
+        end: BootEnd,
+        context: &str,
+    ) -> Option<u64> {
         let file = disk.open(name).unwrap();
         let mut bytes = vec![0; UNITS * UNIT_BYTES];
         let length = file.read_at(&mut bytes, 0).unwrap();
@@ -250,7 +256,8 @@ impl Model {
         let number = units().map(|(_, at)| word(at)).find(|number| *number > 0)? - 1;
         for (unit, at) in units() {
             let version = word(at + 16);
-            let expected = if version > 0 { stamp(number, unit, version) } else { [0; UNIT_BYTES] };
+            let expected =
+                if version > 0 { stamped_block(number, unit, version) } else { [0; UNIT_BYTES] };
             assert!(bytes[at..at + UNIT_BYTES] == expected, "{context}: unit {unit} of {name}");
         }
         let sectors = self.contents[number as usize].0.iter_mut().enumerate();
@@ -261,7 +268,7 @@ impl Model {
                 "{context}: {name}, file {number} of {length} bytes, has {found:?} in sector {sector}, not one \
                  of {states:?}"
             );
-            if end == End::PowerCut {
+            if end == BootEnd::PowerCut {
                 *states = vec![found];
             }
         }
@@ -269,41 +276,41 @@ impl Model {
     }
 }
 
-fn begin_life(disk: &SimDisk) -> Result<Life, OpenError> {
+fn begin_boot(disk: &SimDisk) -> Result<Boot, OpenError> {
     let shared = SharedDisk::on(Arc::new(disk.for_this_life()), JOURNAL_HALF_BYTES_MIN)?;
     let disks = GROUPS.map(|group| (group, shared.group(GroupId(group)).unwrap()));
-    Ok(Life { disks: disks.into(), open: BTreeMap::new(), shared })
+    Ok(Boot { disks: disks.into(), open: BTreeMap::new(), shared })
 }
 
 /// Lives end by a power cut, a failure or a normal stop, and starts are interrupted too.
 #[test]
-fn what_was_synced_is_there_after_every_end_and_in_its_own_file() {
+fn synced_data_survives_any_shutdown_in_right_file() {
     let (mut syncs, mut file_syncs) = (0, 0);
     for seed in 0..400 {
         let disk = SimDisk::new(seed);
         let mut model = Model::new(seed);
-        let (mut end, mut mends) = (End::InOrder, false);
+        let (mut end, mut mends) = (BootEnd::InOrder, false);
         let mut start_fault = Fault::PowerCut;
         for number in 0..8 {
             let context = format!("seed {seed}, life {number}");
             let mut life = loop {
-                match begin_life(&disk) {
+                match begin_boot(&disk) {
                     Ok(life) => break life,
                     Err(error) => assert!(error.is_disk_failure(), "{context}: {error}"),
                 }
                 if start_fault == Fault::Error {
                     disk.restart();
-                    end = if end == End::PowerCut { end } else { End::Failed };
+                    end = if end == BootEnd::PowerCut { end } else { BootEnd::Failed };
                 } else {
                     disk.crash();
-                    end = End::PowerCut;
+                    end = BootEnd::PowerCut;
                 }
             };
             disk.clear_faults();
-            model.check(&life, end, &context);
+            model.check_files(&life, end, &context);
             // The next life writes and syncs again, in the same files, what the last one could not
             // sync.
-            mends = end == End::Failed || mends && end == End::InOrder;
+            mends = end == BootEnd::Failed || mends && end == BootEnd::InOrder;
             let synced_before = disk.stats().syncs_after_failure;
             let fault = if model.random.one_in(3) { Fault::Error } else { Fault::PowerCut };
             disk.inject(fault, model.random.below(600));
@@ -317,11 +324,11 @@ fn what_was_synced_is_there_after_every_end_and_in_its_own_file() {
                 assert!(outcome.is_err(), "{context}: a failure is the end for all groups");
             }
             end = match failed {
-                _ if model.random.one_in(2) => End::PowerCut,
-                true => End::Failed,
-                false => End::InOrder,
+                _ if model.random.one_in(2) => BootEnd::PowerCut,
+                true => BootEnd::Failed,
+                false => BootEnd::InOrder,
             };
-            if end == End::PowerCut {
+            if end == BootEnd::PowerCut {
                 disk.crash();
             } else {
                 disk.restart();
@@ -337,7 +344,7 @@ fn what_was_synced_is_there_after_every_end_and_in_its_own_file() {
 
 /// A journal with damage in its durable part is refused, not truncated.
 #[test]
-fn damage_to_the_journal_is_refused_unless_it_is_at_its_end() {
+fn journal_damage_is_rejected_except_at_tail() {
     let disk = SimDisk::new(1);
     let shared = SharedDisk::on(Arc::new(disk.for_this_life()), JOURNAL_HALF_BYTES_MIN).unwrap();
     let group = shared.group(GroupId(3)).unwrap();
@@ -380,7 +387,7 @@ fn damage_to_the_journal_is_refused_unless_it_is_at_its_end() {
 }
 
 /// A shared disk with one file, whose name is durable, and whose data was synced in the journal.
-fn one_file(disk: &SimDisk) -> (SharedDisk, Box<dyn DiskFile>) {
+fn disk_with_journaled_file(disk: &SimDisk) -> (SharedDisk, Box<dyn DiskFile>) {
     let shared = SharedDisk::on(Arc::new(disk.for_this_life()), JOURNAL_HALF_BYTES_MIN).unwrap();
     let group = shared.group(GroupId(3)).unwrap();
     let file = group.create("file").unwrap();
@@ -394,9 +401,9 @@ fn one_file(disk: &SimDisk) -> (SharedDisk, Box<dyn DiskFile>) {
 
 /// Otherwise the first half would count as the whole journal.
 #[test]
-fn a_damaged_header_of_the_second_generation_is_refused() {
+fn damaged_second_generation_header_is_rejected() {
     let disk = SimDisk::new(1);
-    let (_shared, file) = one_file(&disk);
+    let (_shared, file) = disk_with_journaled_file(&disk);
     // The second generation is in the first half.
     while !disk.read("JOURNAL").unwrap().starts_with(b"RAFTJRNL") {
         file.write_at(&[3; 1024], 1024).unwrap();
@@ -416,9 +423,9 @@ fn a_damaged_header_of_the_second_generation_is_refused() {
 }
 
 #[test]
-fn a_file_that_the_journal_has_bytes_for_is_missed() {
+fn missing_journaled_file_is_detected() {
     let disk = SimDisk::new(1);
-    drop(one_file(&disk));
+    drop(disk_with_journaled_file(&disk));
     disk.crash();
     disk.remove("group-3.file").unwrap();
     let error = SharedDisk::on(Arc::new(disk.for_this_life()), 0).map(drop).unwrap_err();

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, mpsc};
 use std::time::Duration;
 
-use crate::support::{Random, Twin, command, config, twin_of, with};
+use crate::support::{LogModel, Random, command, config, configure, model_of};
 use raft_core::{GroupId, Write};
 use raft_wal::sim::{Fault, SimDisk};
 use raft_wal::{
@@ -19,13 +19,13 @@ const GROUPS: [u64; 2] = [0, 5];
 /// The writes of one group, and how many were acknowledged.
 struct Run {
     /// The log after each number of writes, from zero.
-    twins: Vec<Twin>,
+    twins: Vec<LogModel>,
     acknowledged: usize,
 }
 
 impl Run {
     fn new() -> Self {
-        Self { twins: vec![Twin::default()], acknowledged: 0 }
+        Self { twins: vec![LogModel::default()], acknowledged: 0 }
     }
 
     fn write(&mut self, log: &mut Log, random: &mut Random) -> Option<()> {
@@ -55,7 +55,7 @@ impl Run {
 
     /// Checks that the recovered log is one that was submitted, with every acknowledged write. From
     /// here on it counts as acknowledged itself.
-    fn check(&mut self, recovered: &Twin, context: &str) {
+    fn check_recovered(&mut self, recovered: &LogModel, context: &str) {
         let known = self.twins[self.acknowledged..].iter().position(|twin| twin == recovered);
         let Some(beyond) = known else {
             let (entries, of) = (recovered.entries.len(), self.twins.len() - 1);
@@ -67,7 +67,7 @@ impl Run {
 }
 
 /// Runs one life of all groups until it is done or something fails. Returns whether it succeeded.
-fn live(
+fn run_boot(
     disk: &SimDisk,
     runs: &mut [Run; 2],
     random: &mut Random,
@@ -87,7 +87,10 @@ fn live(
         match Log::open(shared.group(GroupId(group)).unwrap(), &config()) {
             Ok(opened) => {
                 assert_eq!(opened.report.damage, None, "{context}");
-                run.check(&twin_of(&opened.restored), &format!("{context}, group {group}"));
+                run.check_recovered(
+                    &model_of(&opened.restored),
+                    &format!("{context}, group {group}"),
+                );
                 logs.push(opened.log);
             }
             Err(error) => return is_disk_failure(error),
@@ -104,17 +107,17 @@ fn live(
 
 /// Tests `fault` at every operation of a script of two lives, and checks the lives after it each
 /// time.
-fn every_operation(seed: u64, fault: Fault) -> u64 {
+fn inject_at_every_operation(seed: u64, fault: Fault) -> u64 {
     for place in 0.. {
         let context = format!("seed {seed}, {fault:?} at operation {place}");
         let disk = SimDisk::new(seed ^ place << 32);
         let mut random = Random(seed);
         let mut runs = [Run::new(), Run::new()];
         disk.inject(fault, place);
-        let done = live(&disk, &mut runs, &mut random, 16, &context) && {
+        let done = run_boot(&disk, &mut runs, &mut random, 16, &context) && {
             disk.restart();
             disk.inject(fault, place.saturating_sub(disk.stats().operations));
-            live(&disk, &mut runs, &mut random, 8, &context)
+            run_boot(&disk, &mut runs, &mut random, 8, &context)
         };
         if done && disk.stats().operations <= place {
             return place;
@@ -126,37 +129,37 @@ fn every_operation(seed: u64, fault: Fault) -> u64 {
             _ => disk.restart(),
         }
         disk.inject(Fault::PowerCut, random.below(60));
-        live(&disk, &mut runs, &mut random, 4, &context);
+        run_boot(&disk, &mut runs, &mut random, 4, &context);
         disk.crash();
-        assert!(live(&disk, &mut runs, &mut random, 4, &context), "{context}");
+        assert!(run_boot(&disk, &mut runs, &mut random, 4, &context), "{context}");
         disk.crash();
-        assert!(live(&disk, &mut runs, &mut random, 0, &context), "{context}");
+        assert!(run_boot(&disk, &mut runs, &mut random, 0, &context), "{context}");
     }
     unreachable!("a script ends")
 }
 
 #[test]
-fn power_cuts_after_every_operation_lose_nothing_that_any_group_acknowledged() {
+fn power_cut_at_any_operation_keeps_acks_of_all_groups() {
     for seed in 0..12 {
-        let places = every_operation(seed, Fault::PowerCut);
+        let places = inject_at_every_operation(seed, Fault::PowerCut);
         assert!(places > 100, "seed {seed}: {places}");
     }
 }
 
 #[test]
-fn errors_at_every_operation_lose_nothing_that_any_group_acknowledged() {
+fn error_at_any_operation_keeps_acks_of_all_groups() {
     for seed in 100..108 {
-        every_operation(seed, Fault::Error);
+        inject_at_every_operation(seed, Fault::Error);
     }
 }
 
 /// A disk with slow syncs, so that sharing them does not depend on the speed of the machine. It
 /// looks for space only during a sync, and finds none while it is full.
-struct Slow(SimDisk, Arc<AtomicBool>);
+struct SlowSyncDisk(SimDisk, Arc<AtomicBool>);
 
 struct SlowFile(Box<dyn DiskFile>, Arc<AtomicBool>);
 
-impl Disk for Slow {
+impl Disk for SlowSyncDisk {
     fn list(&self) -> io::Result<Vec<String>> {
         self.0.list()
     }
@@ -210,12 +213,12 @@ impl DiskFile for SlowFile {
 
 /// Two logs that write all the time need hardly more syncs than one.
 #[test]
-fn logs_that_write_at_the_same_time_share_their_syncs() {
+fn concurrent_logs_share_syncs() {
     const BATCHES: u64 = 50;
     let disk = SimDisk::new(1);
-    let slow = Slow(disk.for_this_life(), Arc::default());
+    let slow = SlowSyncDisk(disk.for_this_life(), Arc::default());
     let shared = SharedDisk::on(Arc::new(slow), 1 << 20).unwrap();
-    let config = || with(config(), |it| it.mark_after = Duration::from_secs(3600));
+    let config = || configure(config(), |it| it.mark_after = Duration::from_secs(3600));
     let before = shared.stats();
     std::thread::scope(|scope| {
         for group in GROUPS {
@@ -242,14 +245,14 @@ fn logs_that_write_at_the_same_time_share_their_syncs() {
 
 /// A disk that reports a failed directory sync only to the first caller, as Linux does, and as late
 /// as possible: when the others are done, or wait for it.
-struct TellsOne {
+struct ReportErrorOnceDisk {
     disk: SimDisk,
     fails: AtomicBool,
     asked: AtomicU64,
     others_done: Mutex<mpsc::Receiver<()>>,
 }
 
-impl Disk for TellsOne {
+impl Disk for ReportErrorOnceDisk {
     fn list(&self) -> io::Result<Vec<String>> {
         self.disk.list()
     }
@@ -288,9 +291,9 @@ impl Disk for TellsOne {
 
 /// Otherwise a group would continue with a file whose name a power cut removes.
 #[test]
-fn a_failed_sync_of_the_directory_is_told_to_all_groups_that_want_one() {
+fn directory_sync_failure_reaches_all_syncing_groups() {
     let (done, others_done) = mpsc::channel();
-    let disk = Arc::new(TellsOne {
+    let disk = Arc::new(ReportErrorOnceDisk {
         disk: SimDisk::new(1),
         fails: AtomicBool::new(false),
         asked: AtomicU64::new(0),
@@ -313,7 +316,7 @@ fn a_failed_sync_of_the_directory_is_told_to_all_groups_that_want_one() {
 
 /// Two logs in the same files would write over each other.
 #[test]
-fn a_group_is_opened_once_at_a_time() {
+fn group_cannot_be_opened_twice() {
     let disk = SimDisk::new(1);
     let shared = SharedDisk::on(Arc::new(disk.for_this_life()), JOURNAL_HALF_BYTES_MIN).unwrap();
     let group = || shared.group(GroupId(5));
@@ -331,7 +334,7 @@ fn a_group_is_opened_once_at_a_time() {
 
 /// An error with the names of one group is not a failure of the disk.
 #[test]
-fn a_group_that_cannot_be_opened_ends_no_other() {
+fn failed_group_open_does_not_affect_others() {
     let dir = tempfile::tempdir().unwrap();
     let shared = SharedDisk::open(dir.path()).unwrap();
     let mut log = Log::open(shared.group(GroupId(1)).unwrap(), &config()).unwrap().log;
@@ -339,15 +342,15 @@ fn a_group_that_cannot_be_opened_ends_no_other() {
     std::fs::create_dir(dir.path().join("group-7.spare-1.tmp")).unwrap();
     let error = Log::open(shared.group(GroupId(7)).unwrap(), &config()).map(drop).unwrap_err();
     assert!(error.is_disk_failure(), "{error}");
-    log.append(&[Twin::default().random_write(&mut Random(1))]).unwrap();
+    log.append(&[LogModel::default().random_write(&mut Random(1))]).unwrap();
     log.sync().unwrap();
 }
 
 /// The log behaves as on its own disk: it abandons the file that it prepares, and continues.
 #[test]
-fn a_new_file_that_finds_no_room_when_it_is_synced_ends_no_group() {
+fn no_space_at_sync_of_new_file_fails_no_group() {
     let is_full = Arc::new(AtomicBool::new(false));
-    let disk = Slow(SimDisk::new(1), Arc::clone(&is_full));
+    let disk = SlowSyncDisk(SimDisk::new(1), Arc::clone(&is_full));
     let shared = SharedDisk::on(Arc::new(disk), JOURNAL_HALF_BYTES_MIN).unwrap();
     let mut log = Log::open(shared.group(GroupId(1)).unwrap(), &config()).unwrap().log;
     let other = shared.group(GroupId(2)).unwrap();
@@ -356,7 +359,7 @@ fn a_new_file_that_finds_no_room_when_it_is_synced_ends_no_group() {
     is_full.store(true, Ordering::SeqCst);
     assert_eq!(file.sync().unwrap_err().kind(), io::ErrorKind::StorageFull);
     is_full.store(false, Ordering::SeqCst);
-    log.append(&[Twin::default().random_write(&mut Random(1))]).unwrap();
+    log.append(&[LogModel::default().random_write(&mut Random(1))]).unwrap();
     log.sync().unwrap();
     other.remove("file").unwrap();
 }
@@ -364,7 +367,7 @@ fn a_new_file_that_finds_no_room_when_it_is_synced_ends_no_group() {
 /// A single log becomes that of group 0, even if this is interrupted anywhere. From then on it
 /// needs the journal: a program that does not know the journal, or has lost it, is refused.
 #[test]
-fn a_log_that_was_alone_is_taken_over_whatever_interrupts_it() {
+fn single_log_migration_survives_any_interruption() {
     let on =
         |disk: &SimDisk| SharedDisk::on(Arc::new(disk.for_this_life()), JOURNAL_HALF_BYTES_MIN);
     for fault in [Fault::PowerCut, Fault::Error] {
@@ -387,7 +390,7 @@ fn a_log_that_was_alone_is_taken_over_whatever_interrupts_it() {
             for _ in 0..2 {
                 let shared = on(&disk).unwrap();
                 let opened = Log::open(shared.group(GroupId(0)).unwrap(), &config()).unwrap();
-                run.check(&twin_of(&opened.restored), &context);
+                run.check_recovered(&model_of(&opened.restored), &context);
                 let mut log = opened.log;
                 (0..5).for_each(|_| run.write(&mut log, &mut random).unwrap());
                 disk.crash();

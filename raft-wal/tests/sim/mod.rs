@@ -1,4 +1,4 @@
 //! Tests of the simulated disk.
 
-mod sim_chances;
 mod sim_disk;
+mod sim_probabilities;

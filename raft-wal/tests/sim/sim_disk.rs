@@ -5,7 +5,7 @@ use std::io::ErrorKind;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use crate::support::{Random, Twin, config, twin_of};
+use crate::support::{LogModel, Random, config, model_of};
 use raft_core::Write;
 use raft_wal::sim::{
     Cost, Damage, Fault, FaultRule, Latency, Operation, SimDisk, SimStats, Unsynced,
@@ -15,12 +15,12 @@ use raft_wal::{Disk, DiskFile, Log};
 const SECTOR: usize = 512;
 
 /// A durable file of this many sectors, in which sector `n` is filled with `first + n`.
-fn put(disk: &SimDisk, name: &str, first: u8, sectors: usize) {
+fn put_numbered_sectors(disk: &SimDisk, name: &str, first: u8, sectors: usize) {
     disk.put(name, (0..sectors * SECTOR).map(|at| first + (at / SECTOR) as u8).collect());
 }
 
 /// The first byte of each sector. All other bytes of the sector must be equal to it.
-fn sectors(disk: &SimDisk, name: &str) -> Vec<u8> {
+fn sector_fills(disk: &SimDisk, name: &str) -> Vec<u8> {
     let content = disk.read(name).unwrap();
     let whole = |sector: &[u8]| sector.iter().all(|byte| *byte == sector[0]);
     assert!(content.chunks(SECTOR).all(whole), "a mixed sector");
@@ -33,7 +33,7 @@ fn write(file: &dyn DiskFile, fill: u8, first: usize, sectors: usize) {
 }
 
 /// Runs operations of every kind, and ignores their outcomes.
-fn exercise(disk: &SimDisk, seed: u64) {
+fn run_random_operations(disk: &SimDisk, seed: u64) {
     let mut random = Random(seed);
     for round in 0..200 {
         let (name, other) = (format!("f{}", random.below(4)), format!("f{}", random.below(4)));
@@ -54,7 +54,7 @@ fn exercise(disk: &SimDisk, seed: u64) {
 }
 
 #[test]
-fn a_file_is_what_a_vector_would_be_and_loses_only_what_was_not_synced() {
+fn file_matches_vec_model_and_keeps_synced_data() {
     for seed in 0..200 {
         let disk = SimDisk::new(seed);
         let mut random = Random(seed);
@@ -96,7 +96,7 @@ fn a_file_is_what_a_vector_would_be_and_loses_only_what_was_not_synced() {
 }
 
 #[test]
-fn the_same_seed_gives_the_same_bytes() {
+fn same_seed_gives_same_bytes() {
     let run = |seed: u64| {
         let disk = SimDisk::new(seed);
         let mut trace = Vec::new();
@@ -105,7 +105,7 @@ fn the_same_seed_gives_the_same_bytes() {
             disk.add_fault(FaultRule::new(Fault::LostSector).always().one_in(9));
             disk.add_fault(FaultRule::new(Fault::MisplacedInOther).always().one_in(9));
             disk.set_capacity(Some(20_000));
-            exercise(&disk, life);
+            run_random_operations(&disk, life);
             disk.crash();
             trace.extend(disk.names().into_iter().map(|name| (disk.read(&name), name)));
         }
@@ -122,9 +122,9 @@ fn the_same_seed_gives_the_same_bytes() {
 }
 
 #[test]
-fn every_subset_of_what_is_unsynced_survives_once() {
+fn power_cuts_enumerate_each_unsynced_subset_once() {
     let disk = SimDisk::new(1);
-    put(&disk, "old", 1, 3);
+    put_numbered_sectors(&disk, "old", 1, 3);
     let old = disk.open("old").unwrap();
     write(old.as_ref(), 9, 1, 2);
     write(old.as_ref(), 1, 0, 1); // Writes the byte that is already there.
@@ -150,37 +150,40 @@ fn every_subset_of_what_is_unsynced_survives_once() {
         let kept = |item: usize| cut.survived.contains(&item);
         let name = if kept(1) { "older" } else { "old" };
         let fill = |item, old| if kept(item) { 9 } else { old };
-        assert_eq!(sectors(&cut.disk, name), [1, fill(2, 2), fill(3, 3)]);
+        assert_eq!(sector_fills(&cut.disk, name), [1, fill(2, 2), fill(3, 3)]);
         let created =
             [&[][..], &[7], &[0, 7], &[7, 7]][usize::from(kept(4)) + 2 * usize::from(kept(5))];
-        let left = kept(0).then(|| sectors(&cut.disk, "new"));
+        let left = kept(0).then(|| sector_fills(&cut.disk, "new"));
         assert_eq!(left, kept(0).then(|| created.to_vec()));
         assert_eq!(cut.disk.unsynced(), []);
         let stats = cut.disk.stats();
         assert_eq!(stats.names_kept + stats.sectors_kept, cut.survived.len() as u64);
         assert_eq!(stats.names_lost + stats.sectors_lost, 6 - cut.survived.len() as u64);
-        outcomes.insert((cut.disk.names(), sectors(&cut.disk, name), left));
+        outcomes.insert((cut.disk.names(), sector_fills(&cut.disk, name), left));
         chosen.insert(cut.survived);
     }
     assert_eq!((chosen.len(), outcomes.len()), (64, 2 * 4 * (1 + 4)));
     let cut = disk.after_power_cut(1, |item| item == 1 || item == 3);
-    assert_eq!((cut.names(), sectors(&cut, "older")), (vec!["older".to_owned()], vec![1, 2, 9]));
+    assert_eq!(
+        (cut.names(), sector_fills(&cut, "older")),
+        (vec!["older".to_owned()], vec![1, 2, 9])
+    );
     assert_eq!(disk.unsynced(), expected, "the disk itself still has its power");
 }
 
 #[test]
-fn zeros_that_make_a_file_longer_are_at_risk_too() {
+fn appended_zeros_count_as_unsynced() {
     let disk = SimDisk::new(1);
     disk.put("file", Vec::new());
     write(disk.open("file").unwrap().as_ref(), 0, 0, 2);
-    let lengths = disk.power_cuts(99, 1).map(|cut| sectors(&cut.disk, "file").len());
+    let lengths = disk.power_cuts(99, 1).map(|cut| sector_fills(&cut.disk, "file").len());
     assert_eq!(lengths.collect::<Vec<_>>(), [0, 1, 2, 2]);
 }
 
 #[test]
-fn of_too_many_subsets_none_all_and_random_ones_are_tried() {
+fn too_many_subsets_are_sampled_with_none_and_all() {
     let disk = SimDisk::new(1);
-    put(&disk, "file", 1, 100);
+    put_numbered_sectors(&disk, "file", 1, 100);
     write(disk.open("file").unwrap().as_ref(), 200, 0, 100);
     let cuts = disk.power_cuts(50, 3);
     assert!(!cuts.is_exhaustive());
@@ -192,9 +195,9 @@ fn of_too_many_subsets_none_all_and_random_ones_are_tried() {
 }
 
 #[test]
-fn a_file_that_nothing_leads_to_is_not_at_risk() {
+fn unreachable_file_has_no_unsynced_sectors() {
     let disk = SimDisk::new(1);
-    put(&disk, "file", 1, 2);
+    put_numbered_sectors(&disk, "file", 1, 2);
     let file = disk.open("file").unwrap();
     disk.remove("file").unwrap();
     write(file.as_ref(), 9, 0, 1);
@@ -208,9 +211,9 @@ fn a_file_that_nothing_leads_to_is_not_at_risk() {
 
 /// The file has no name any more, but a power cut may restore one.
 #[test]
-fn a_file_that_was_removed_at_once_is_at_risk_under_the_name_that_it_had() {
+fn removed_file_stays_unsynced_under_former_name() {
     let disk = SimDisk::new(1);
-    put(&disk, "other", 1, 1);
+    put_numbered_sectors(&disk, "other", 1, 1);
     write(disk.create("file").unwrap().as_ref(), 9, 0, 1);
     let open = disk.open("file").unwrap();
     disk.rename("file", "renamed").unwrap();
@@ -219,8 +222,8 @@ fn a_file_that_was_removed_at_once_is_at_risk_under_the_name_that_it_had() {
     assert_eq!(disk.unsynced()[3..], [sector]);
     let after = |kept: &[usize]| disk.after_power_cut(1, |item| kept.contains(&item));
     assert_eq!(after(&[0, 3]).names(), ["file", "other"]);
-    assert_eq!(sectors(&after(&[0, 3]), "file"), [9]);
-    assert_eq!(sectors(&after(&[0, 1, 3]), "renamed"), [9]);
+    assert_eq!(sector_fills(&after(&[0, 3]), "file"), [9]);
+    assert_eq!(sector_fills(&after(&[0, 1, 3]), "renamed"), [9]);
     assert_eq!(after(&[0, 1, 2, 3]).names(), ["other"]);
     drop(open);
 }
@@ -232,8 +235,8 @@ fn errors_hit_chosen_operations_of_chosen_files_only() {
     assert_eq!(BTreeSet::from_iter(all.clone()).len(), 9);
     for chosen in all {
         let disk = SimDisk::new(1);
-        put(&disk, "a-1", 1, 1);
-        put(&disk, "b-1", 1, 1);
+        put_numbered_sectors(&disk, "a-1", 1, 1);
+        put_numbered_sectors(&disk, "b-1", 1, 1);
         for prefix in ["a-", "b-"] {
             let (one, two) = (format!("{prefix}1"), format!("{prefix}2"));
             let file = disk.open(&one).unwrap();
@@ -268,9 +271,9 @@ fn errors_hit_chosen_operations_of_chosen_files_only() {
 }
 
 #[test]
-fn rules_count_and_end_with_the_life() {
+fn fault_rules_count_hits_and_end_at_restart() {
     let disk = SimDisk::new(1);
-    put(&disk, "file", 1, 1);
+    put_numbered_sectors(&disk, "file", 1, 1);
     let file = disk.open("file").unwrap();
     let fails = |count: usize| (0..count).filter(|_| file.sync().is_err()).count();
     disk.add_fault(FaultRule::new(Fault::Error).on(&[Operation::Sync]).after(3).times(2));
@@ -291,7 +294,7 @@ fn rules_count_and_end_with_the_life() {
 }
 
 #[test]
-fn a_directory_is_no_file_and_room_can_be_made() {
+fn file_rules_skip_directory_and_full_fault_is_clearable() {
     let disk = SimDisk::new(1);
     let of_files = FaultRule::new(Fault::Error).files("f");
     disk.add_fault(of_files.on(&[Operation::List, Operation::SyncDirectory]));
@@ -305,9 +308,9 @@ fn a_directory_is_no_file_and_room_can_be_made() {
 }
 
 #[test]
-fn what_only_looks_is_not_counted() {
+fn read_operations_are_not_counted() {
     let disk = SimDisk::new(1);
-    put(&disk, "file", 1, 1);
+    put_numbered_sectors(&disk, "file", 1, 1);
     disk.inject(Fault::Error, 0);
     for _ in 0..9 {
         disk.list().unwrap();
@@ -319,17 +322,17 @@ fn what_only_looks_is_not_counted() {
 }
 
 #[test]
-fn a_power_cut_at_an_operation_turns_everything_off() {
+fn injected_power_cut_fails_all_later_operations() {
     let mut halves = BTreeSet::new();
     for seed in 0..40 {
         let disk = SimDisk::new(seed);
-        put(&disk, "file", 1, 4);
+        put_numbered_sectors(&disk, "file", 1, 4);
         let file = disk.open("file").unwrap();
         disk.inject(Fault::PowerCut, 0);
         assert!(file.write_at(&[9; 4 * SECTOR], 0).is_err());
         assert!(disk.list().is_err() && file.read_at(&mut [0; 9], 0).is_err());
         disk.crash();
-        let changed = sectors(&disk, "file").iter().filter(|fill| **fill == 9).count();
+        let changed = sector_fills(&disk, "file").iter().filter(|fill| **fill == 9).count();
         halves.insert(changed);
         let stats = disk.stats();
         assert_eq!((stats.operations_cut, stats.power_cuts), (1, 1));
@@ -339,71 +342,75 @@ fn a_power_cut_at_an_operation_turns_everything_off() {
 }
 
 #[test]
-fn what_a_failed_sync_drops_is_readable_until_the_cache_is_forgotten() {
+fn data_lost_by_failed_sync_is_readable_until_cache_drop() {
     let mut dropped = 0;
     for seed in 0..40 {
         let disk = SimDisk::new(seed);
-        put(&disk, "file", 1, 3);
+        put_numbered_sectors(&disk, "file", 1, 3);
         let file = disk.open("file").unwrap();
         write(file.as_ref(), 9, 0, 3);
         disk.inject(Fault::Error, 0);
         assert!(file.sync().is_err());
-        assert_eq!(sectors(&disk, "file"), [9, 9, 9]);
+        assert_eq!(sector_fills(&disk, "file"), [9, 9, 9]);
         file.sync().unwrap();
         assert_eq!(disk.stats().syncs_after_failure, 1);
         let crashed = disk.after_power_cut(1, |_| true);
         disk.forget_cache();
-        assert_eq!(sectors(&disk, "file"), sectors(&crashed, "file"));
-        dropped += usize::from(sectors(&disk, "file") == [1, 2, 3]);
+        assert_eq!(sector_fills(&disk, "file"), sector_fills(&crashed, "file"));
+        dropped += usize::from(sector_fills(&disk, "file") == [1, 2, 3]);
         write(file.as_ref(), 8, 0, 3);
         file.sync().unwrap();
         disk.crash();
-        assert_eq!(sectors(&disk, "file"), [8, 8, 8], "writing it again is what helps");
+        assert_eq!(sector_fills(&disk, "file"), [8, 8, 8], "writing it again is what helps");
     }
     assert!((5..35).contains(&dropped), "{dropped}");
 }
 
 #[test]
-fn lost_writes_leave_stale_sectors_behind_a_successful_sync() {
+fn lost_write_leaves_stale_sectors_despite_sync() {
     for (fault, lost_sectors) in [(Fault::LostWrite, 3), (Fault::LostSector, 1)] {
         let disk = SimDisk::new(1);
-        put(&disk, "file", 1, 5);
+        put_numbered_sectors(&disk, "file", 1, 5);
         let file = disk.open("file").unwrap();
         disk.add_fault(FaultRule::new(fault).files("file"));
         write(file.as_ref(), 9, 1, 3);
         file.sync().unwrap();
-        assert_eq!(sectors(&disk, "file"), [1, 9, 9, 9, 5], "the cache has it");
+        assert_eq!(sector_fills(&disk, "file"), [1, 9, 9, 9, 5], "the cache has it");
         assert_eq!(disk.unsynced(), []);
         let later = disk.fork(1);
         disk.crash();
-        let stale = [2, 3, 4].iter().filter(|fill| sectors(&disk, "file").contains(fill)).count();
+        let stale =
+            [2, 3, 4].iter().filter(|fill| sector_fills(&disk, "file").contains(fill)).count();
         assert_eq!(stale, lost_sectors);
-        assert_eq!(sectors(&disk, "file").iter().filter(|fill| **fill == 9).count(), 3 - stale);
+        assert_eq!(
+            sector_fills(&disk, "file").iter().filter(|fill| **fill == 9).count(),
+            3 - stale
+        );
         assert_eq!((disk.stats().lost_writes, disk.stats().misplaced_writes), (1, 0));
         write(later.open("file").unwrap().as_ref(), 9, 1, 3);
         later.open("file").unwrap().sync().unwrap();
         later.crash();
-        assert_eq!(sectors(&later, "file"), [1, 9, 9, 9, 5], "writing it again heals it");
+        assert_eq!(sector_fills(&later, "file"), [1, 9, 9, 9, 5], "writing it again heals it");
     }
 }
 
 #[test]
-fn misplaced_writes_leave_a_stale_sector_and_spoil_another() {
+fn misplaced_write_leaves_stale_sector_and_corrupts_another() {
     for seed in 0..20 {
         let disk = SimDisk::new(seed);
-        put(&disk, "file", 1, 4);
-        put(&disk, "other", 11, 4);
+        put_numbered_sectors(&disk, "file", 1, 4);
+        put_numbered_sectors(&disk, "other", 11, 4);
         let file = disk.open("file").unwrap();
         for (fault, spoilt) in
             [(Fault::MisplacedInFile, "file"), (Fault::MisplacedInOther, "other")]
         {
-            let before = [sectors(&disk, "file"), sectors(&disk, "other")].concat();
+            let before = [sector_fills(&disk, "file"), sector_fills(&disk, "other")].concat();
             disk.add_fault(FaultRule::new(fault));
             let fill = if spoilt == "file" { 101 } else { 102 };
             write(file.as_ref(), fill, 0, 1);
             file.sync().unwrap();
             disk.forget_cache();
-            let after = [sectors(&disk, "file"), sectors(&disk, "other")].concat();
+            let after = [sector_fills(&disk, "file"), sector_fills(&disk, "other")].concat();
             assert_eq!(after[0], before[0], "seed {seed}");
             let changed: Vec<usize> = (0..8).filter(|at| after[*at] != before[*at]).collect();
             assert_eq!(changed.len(), 1, "seed {seed}");
@@ -412,7 +419,7 @@ fn misplaced_writes_leave_a_stale_sector_and_spoil_another() {
         assert_eq!((disk.stats().lost_writes, disk.stats().misplaced_writes), (0, 2));
     }
     let disk = SimDisk::new(1);
-    put(&disk, "only", 1, 1);
+    put_numbered_sectors(&disk, "only", 1, 1);
     disk.add_fault(FaultRule::new(Fault::MisplacedInFile));
     disk.add_fault(FaultRule::new(Fault::MisplacedInOther));
     (0..2).for_each(|_| write(disk.open("only").unwrap().as_ref(), 9, 0, 1));
@@ -420,10 +427,10 @@ fn misplaced_writes_leave_a_stale_sector_and_spoil_another() {
 }
 
 #[test]
-fn nothing_arrives_behind_the_end_of_a_file() {
+fn misplaced_write_is_clipped_at_end_of_file() {
     for seed in 0..20 {
         let disk = SimDisk::new(seed);
-        put(&disk, "file", 1, 1);
+        put_numbered_sectors(&disk, "file", 1, 1);
         disk.put("short", vec![11; 100]);
         disk.add_fault(FaultRule::new(Fault::MisplacedInOther));
         write(disk.open("file").unwrap().as_ref(), 9, 0, 1);
@@ -435,9 +442,9 @@ fn nothing_arrives_behind_the_end_of_a_file() {
 }
 
 #[test]
-fn a_disk_of_a_size_fills_up_and_gets_room_back() {
+fn bounded_disk_fills_up_and_reclaims_space() {
     let disk = SimDisk::new(1);
-    put(&disk, "a", 1, 4);
+    put_numbered_sectors(&disk, "a", 1, 4);
     disk.set_capacity(Some(6 * SECTOR as u64 + 100));
     let full =
         |outcome: std::io::Result<usize>| outcome.unwrap_err().kind() == ErrorKind::StorageFull;
@@ -478,9 +485,9 @@ fn a_disk_of_a_size_fills_up_and_gets_room_back() {
 }
 
 #[test]
-fn time_is_added_up_and_given_out_once() {
+fn latency_accumulates_and_is_taken_once() {
     let disk = SimDisk::new(1);
-    put(&disk, "file", 1, 4);
+    put_numbered_sectors(&disk, "file", 1, 4);
     let file = disk.open("file").unwrap();
     write(file.as_ref(), 2, 0, 4);
     file.sync().unwrap();
@@ -513,7 +520,7 @@ fn time_is_added_up_and_given_out_once() {
 }
 
 #[test]
-fn damage_at_rest_is_what_it_says_and_lasts() {
+fn injected_damage_is_exact_and_durable() {
     let sector = |sector| [(sector * SECTOR) as u64, SECTOR as u64];
     let [at, bytes] = sector(1);
     let misplaced = |from: &str, from_sector| {
@@ -533,23 +540,23 @@ fn damage_at_rest_is_what_it_says_and_lasts() {
     ];
     for (damage, expected) in cases {
         let disk = SimDisk::new(1);
-        put(&disk, "file", 1, 3);
-        put(&disk, "other", 51, 3);
+        put_numbered_sectors(&disk, "file", 1, 3);
+        put_numbered_sectors(&disk, "other", 51, 3);
         let file = disk.open("file").unwrap();
         assert!(disk.damage("file", &damage), "{damage:?}");
-        assert_eq!(sectors(&disk, "file"), expected, "{damage:?}");
+        assert_eq!(sector_fills(&disk, "file"), expected, "{damage:?}");
         assert_eq!(disk.stats().damages, 1);
         file.sync().unwrap();
         disk.crash();
-        assert_eq!(sectors(&disk, "file"), expected, "{damage:?} is durable");
-        assert_eq!(sectors(&disk, "other"), [51, 52, 53]);
+        assert_eq!(sector_fills(&disk, "file"), expected, "{damage:?} is durable");
+        assert_eq!(sector_fills(&disk, "other"), [51, 52, 53]);
     }
 }
 
 #[test]
-fn bits_and_garbage_come_from_the_arguments_and_nothing_else() {
+fn bit_flips_and_garbage_depend_only_on_arguments() {
     let disk = SimDisk::new(1);
-    put(&disk, "file", 1, 3);
+    put_numbered_sectors(&disk, "file", 1, 3);
     let before = disk.read("file").unwrap();
     assert!(disk.damage("file", &Damage::FlipBit { at: 700, bit: 11 }));
     let mut expected = before.clone();
@@ -591,7 +598,7 @@ fn bits_and_garbage_come_from_the_arguments_and_nothing_else() {
 }
 
 #[test]
-fn a_stale_sector_is_what_it_was_before_its_last_change() {
+fn stale_sector_reverts_to_previous_content() {
     let disk = SimDisk::new(1);
     let file = disk.create("file").unwrap();
     for fill in [1, 2, 2] {
@@ -601,13 +608,13 @@ fn a_stale_sector_is_what_it_was_before_its_last_change() {
     write(file.as_ref(), 3, 1, 1); // This write is not durable.
     assert!(disk.damage("file", &Damage::Stale { sector: 0 }));
     assert!(!disk.damage("file", &Damage::Stale { sector: 0 }), "it has no deeper memory");
-    assert_eq!(sectors(&disk, "file"), [1, 3]);
+    assert_eq!(sector_fills(&disk, "file"), [1, 3]);
 }
 
 #[test]
-fn an_unreadable_sector_fails_reads_until_it_is_written() {
+fn unreadable_sector_fails_reads_until_overwritten() {
     let disk = SimDisk::new(1);
-    put(&disk, "file", 1, 3);
+    put_numbered_sectors(&disk, "file", 1, 3);
     assert!(disk.damage("file", &Damage::Unreadable { sector: 1 }));
     disk.crash();
     let file = disk.open("file").unwrap();
@@ -622,11 +629,11 @@ fn an_unreadable_sector_fails_reads_until_it_is_written() {
 }
 
 #[test]
-fn files_moved_at_rest_stay_so_whatever_was_unsynced() {
+fn offline_file_moves_override_unsynced_changes() {
     for seed in 0..30 {
         let disk = SimDisk::new(seed);
         for (name, fill) in [("a", 1), ("b", 2), ("c", 3), ("d", 4)] {
-            put(&disk, name, fill, 1);
+            put_numbered_sectors(&disk, name, fill, 1);
         }
         disk.rename("a", "aa").unwrap();
         disk.create("new").unwrap();
@@ -640,16 +647,16 @@ fn files_moved_at_rest_stay_so_whatever_was_unsynced() {
         assert!(disk.rename_at_rest("d", "b") && disk.rename_at_rest("b", "b"));
         disk.crash();
         assert_eq!(disk.names(), ["b", "c", "newer"], "seed {seed}");
-        assert_eq!([sectors(&disk, "b"), sectors(&disk, "c")], [[4], [2]]);
+        assert_eq!([sector_fills(&disk, "b"), sector_fills(&disk, "c")], [[4], [2]]);
         write(disk.open("b").unwrap().as_ref(), 9, 0, 1);
-        assert_eq!(sectors(&disk, "c"), [2], "a copy is a file of its own");
+        assert_eq!(sector_fills(&disk, "c"), [2], "a copy is a file of its own");
     }
 }
 
 #[test]
-fn a_fork_and_its_origin_do_not_know_each_other() {
+fn fork_is_independent_of_origin() {
     let disk = SimDisk::new(1);
-    put(&disk, "file", 1, 2);
+    put_numbered_sectors(&disk, "file", 1, 2);
     let file = disk.open("file").unwrap();
     write(file.as_ref(), 9, 0, 1);
     let fork = disk.fork(1);
@@ -657,19 +664,22 @@ fn a_fork_and_its_origin_do_not_know_each_other() {
     write(file.as_ref(), 8, 1, 1);
     write(fork.open("file").unwrap().as_ref(), 7, 1, 1);
     fork.create("other").unwrap();
-    assert_eq!((sectors(&disk, "file"), sectors(&fork, "file")), (vec![9, 8], vec![9, 7]));
+    assert_eq!(
+        (sector_fills(&disk, "file"), sector_fills(&fork, "file")),
+        (vec![9, 8], vec![9, 7])
+    );
     assert_eq!((disk.names().len(), fork.names().len()), (1, 2));
     assert_eq!(fork.stats().operations, 2);
 }
 
 /// Unsynced changes of other names may still happen, but none that would change this name.
 #[test]
-fn a_name_at_rest_is_not_touched_by_what_was_unsynced_about_it() {
+fn offline_name_change_cancels_unsynced_changes_of_name() {
     let mut others = BTreeSet::new();
     for seed in 0..30 {
         let disk = SimDisk::new(seed);
         for (name, fill) in [("a", 1), ("b", 2), ("c", 3), ("d", 4)] {
-            put(&disk, name, fill, 1);
+            put_numbered_sectors(&disk, name, fill, 1);
         }
         // Other files get and lose both names.
         disk.rename("a", "to").unwrap();
@@ -680,10 +690,10 @@ fn a_name_at_rest_is_not_touched_by_what_was_unsynced_about_it() {
         disk.create("new").unwrap();
         disk.rename("new", "newer").unwrap();
         for (name, fill) in [("to", 5), ("c", 6), ("new", 7)] {
-            put(&disk, name, fill, 1);
+            put_numbered_sectors(&disk, name, fill, 1);
         }
         disk.crash();
-        let content = ["to", "c", "new"].map(|name| sectors(&disk, name));
+        let content = ["to", "c", "new"].map(|name| sector_fills(&disk, name));
         assert_eq!(content, [[5], [6], [7]], "seed {seed}");
         let names = disk.names();
         let is_there = |name: &str| names.iter().any(|it| it == name);
@@ -694,9 +704,9 @@ fn a_name_at_rest_is_not_touched_by_what_was_unsynced_about_it() {
 }
 
 #[test]
-fn what_is_cut_off_or_overwritten_at_rest_is_not_more_than_that() {
+fn offline_truncate_and_overwrite_affect_only_their_range() {
     let disk = SimDisk::new(1);
-    put(&disk, "file", 1, 6);
+    put_numbered_sectors(&disk, "file", 1, 6);
     let file = disk.open("file").unwrap();
     for sector in [1, 5] {
         assert!(disk.damage("file", &Damage::Unreadable { sector }));
@@ -709,7 +719,7 @@ fn what_is_cut_off_or_overwritten_at_rest_is_not_more_than_that() {
 
     // Unsynced and lost sectors before the cut stay so, and none remain after it.
     let disk = SimDisk::new(1);
-    put(&disk, "file", 1, 4);
+    put_numbered_sectors(&disk, "file", 1, 4);
     let file = disk.open("file").unwrap();
     disk.add_fault(FaultRule::new(Fault::LostWrite).on(&[Operation::Write]).always());
     write(file.as_ref(), 7, 0, 4);
@@ -720,9 +730,9 @@ fn what_is_cut_off_or_overwritten_at_rest_is_not_more_than_that() {
     assert!(disk.damage("file", &Damage::Truncate { bytes }));
     let unsynced = |sector| Unsynced::Sector { name: "file".to_owned(), sector };
     assert_eq!(disk.unsynced(), [unsynced(1), unsynced(last)]);
-    assert_eq!(sectors(&disk, "file"), [7, 8, 8]);
+    assert_eq!(sector_fills(&disk, "file"), [7, 8, 8]);
     disk.forget_cache();
-    assert_eq!(sectors(&disk, "file"), [1, 8, 8]);
+    assert_eq!(sector_fills(&disk, "file"), [1, 8, 8]);
     // The content after the cut does not return when the file grows again.
     let at = 3 * SECTOR as u64;
     assert_eq!(file.write_at(&[9; SECTOR], at).unwrap(), SECTOR);
@@ -735,20 +745,20 @@ fn what_is_cut_off_or_overwritten_at_rest_is_not_more_than_that() {
 
     // Data that never reached the disk is overwritten only in the cache.
     let disk = SimDisk::new(1);
-    put(&disk, "file", 1, 2);
+    put_numbered_sectors(&disk, "file", 1, 2);
     write(disk.open("file").unwrap().as_ref(), 9, 2, 2);
     let (at, bytes) = (2 * SECTOR as u64, vec![77; SECTOR]);
     assert!(disk.damage("file", &Damage::Overwrite { at, bytes }));
-    assert_eq!(sectors(&disk, "file"), [1, 2, 77, 9]);
+    assert_eq!(sector_fills(&disk, "file"), [1, 2, 77, 9]);
     assert_eq!(disk.unsynced().len(), 2);
     let cut = disk.after_power_cut(1, |item| item == 1);
-    assert_eq!(sectors(&cut, "file"), [1, 2, 0, 9]);
+    assert_eq!(sector_fills(&cut, "file"), [1, 2, 0, 9]);
 }
 
 #[test]
-fn a_file_is_torn_if_some_of_it_survives_and_some_does_not() {
+fn partly_surviving_file_counts_as_torn() {
     let disk = SimDisk::new(1);
-    put(&disk, "file", 1, 4);
+    put_numbered_sectors(&disk, "file", 1, 4);
     write(disk.open("file").unwrap().as_ref(), 9, 0, 4);
     let torn = |survives: &dyn Fn(usize) -> bool| {
         let stats = disk.after_power_cut(1, survives).stats();
@@ -760,7 +770,7 @@ fn a_file_is_torn_if_some_of_it_survives_and_some_does_not() {
 }
 
 #[test]
-fn random_damage_is_of_all_kinds_and_lies_in_the_file() {
+fn random_damage_covers_all_kinds_within_file() {
     const FILE: u64 = 10 * SECTOR as u64 + 100;
     let (mut bits, mut longest, mut kinds) = (0, 0, BTreeSet::new());
     let mut zeroed = BTreeSet::new();
@@ -808,17 +818,17 @@ fn random_damage_is_of_all_kinds_and_lies_in_the_file() {
 
 /// Interruptions, short writes and short reads are not failures: the log hides them.
 #[test]
-fn a_log_works_on_a_disk_that_interrupts_and_does_things_by_halves() {
+fn log_tolerates_interrupted_and_short_io() {
     let disk = SimDisk::new(1);
     disk.shorten_writes();
     disk.shorten_reads();
-    let mut twin = Twin::default();
+    let mut twin = LogModel::default();
     let mut random = Random(1);
     for _ in 0..10 {
         let often = FaultRule::new(Fault::Interrupted).always().one_in(3);
         disk.add_fault(often.on(&[Operation::Read, Operation::Write]));
         let opened = Log::open(Arc::new(disk.for_this_life()), &config()).unwrap();
-        assert!(twin_of(&opened.restored) == twin);
+        assert!(model_of(&opened.restored) == twin);
         let mut log = opened.log;
         for _ in 0..20 {
             let write: Write = twin.random_write(&mut random);
@@ -837,7 +847,7 @@ fn a_log_works_on_a_disk_that_interrupts_and_does_things_by_halves() {
 /// sim_disk -- --ignored --nocapture`.
 #[test]
 #[ignore = "it measures and asserts nothing"]
-fn measure() {
+fn measure_simulated_operation_time() {
     let time = |what: &str, rounds: u32, act: &mut dyn FnMut(u32)| {
         let start = Instant::now();
         (0..rounds).for_each(act);
@@ -845,7 +855,7 @@ fn measure() {
     };
     let disk = SimDisk::new(1);
     let zeros = vec![0; 1 << 20];
-    put(&disk, "segment", 0, 256);
+    put_numbered_sectors(&disk, "segment", 0, 256);
     let file = disk.open("segment").unwrap();
     for bytes in [512, 4096] {
         let content = vec![7; bytes];

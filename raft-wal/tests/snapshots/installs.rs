@@ -1,8 +1,8 @@
 //! Snapshots from another node that replace the log.
 
 use crate::support::history::{
-    after_power_cut, append, cast, entries_behind, install, log_of, receive, reopen, scrub,
-    segments, spoil, vote,
+    after_power_cut, append, corrupt_file, entries_after, install_snapshot, log_with_entries,
+    persist_vote, receive_snapshot, reopen, scrub_until_damage, segments, vote,
 };
 use crate::support::snapshots::{ALONE, CLUSTER, base, snapshot};
 use crate::support::{command, open};
@@ -11,39 +11,39 @@ use raft_wal::sim::{Damage, Fault, SimDisk};
 use raft_wal::{Log, Repair};
 
 /// A log of this many entries of term 1, none of them committed.
-fn of_another_leader(entries: u64) -> (SimDisk, Log) {
+fn uncommitted_log(entries: u64) -> (SimDisk, Log) {
     let disk = SimDisk::new(1);
     let mut log = open(&disk).unwrap().log;
-    cast(&mut log, 1);
+    persist_vote(&mut log, 1);
     append(&mut log, 1, 1..=entries);
     (disk, log)
 }
 
 /// The entries of a deposed leader may go further than the snapshot of the next one.
 #[test]
-fn a_snapshot_takes_the_place_of_a_log_that_is_longer() {
+fn installed_snapshot_replaces_longer_log() {
     for more in [0, 1, 30] {
-        let (disk, mut log) = of_another_leader(60);
-        receive(log.snapshots(), &snapshot(50));
-        install(&mut log, &snapshot(50));
+        let (disk, mut log) = uncommitted_log(60);
+        receive_snapshot(log.snapshots(), &snapshot(50));
+        install_snapshot(&mut log, &snapshot(50));
         append(&mut log, 2, 51..=50 + more);
         let restored = after_power_cut(&disk);
         assert_eq!(restored.base, base(CLUSTER, 50));
         assert_eq!(restored.snapshot, Some(snapshot(50)));
-        assert_eq!(restored.entries, entries_behind(LogIndex(50), 50 + more));
+        assert_eq!(restored.entries, entries_after(LogIndex(50), 50 + more));
         assert_eq!(restored.hard_state, vote(2));
     }
 }
 
 #[test]
-fn the_segment_that_begins_with_a_snapshot_is_written_again_from_there() {
+fn rewrite_starts_at_installed_snapshot() {
     // With these numbers of entries, the old log is shorter or longer than a segment.
     for (before, index, restart) in [(9, 5, true), (60, 50, false), (60, 50, true)] {
-        let (disk, mut log) = of_another_leader(before);
-        receive(log.snapshots(), &snapshot(index));
-        install(&mut log, &snapshot(index));
+        let (disk, mut log) = uncommitted_log(before);
+        receive_snapshot(log.snapshots(), &snapshot(index));
+        install_snapshot(&mut log, &snapshot(index));
         append(&mut log, 2, index + 1..=index + 40);
-        let entries = entries_behind(LogIndex(index), index + 40);
+        let entries = entries_after(LogIndex(index), index + 40);
         if restart {
             drop(log);
             let opened = reopen(&disk);
@@ -52,8 +52,8 @@ fn the_segment_that_begins_with_a_snapshot_is_written_again_from_there() {
             assert_eq!(opened.restored.entries, entries);
             log = opened.log;
         }
-        spoil(&disk, &segments(&disk)[0]);
-        assert_eq!(scrub(&mut log), Repair::Entries { after: LogIndex(index) });
+        corrupt_file(&disk, &segments(&disk)[0]);
+        assert_eq!(scrub_until_damage(&mut log), Repair::Entries { after: LogIndex(index) });
         log.rewrite(&entries).unwrap();
         let restored = after_power_cut(&disk);
         assert_eq!((restored.base, restored.lost), (base(CLUSTER, index), LogPosition::ZERO));
@@ -64,21 +64,21 @@ fn the_segment_that_begins_with_a_snapshot_is_written_again_from_there() {
 /// A leader that has taken another snapshot offers it at once, while the write of the first may
 /// still be in the log's queue.
 #[test]
-fn a_snapshot_that_has_arrived_waits_for_its_write_while_the_next_one_arrives() {
+fn received_snapshot_is_installable_while_next_arrives() {
     let disk = SimDisk::new(1);
     let mut log = open(&disk).unwrap().log;
     let store = log.snapshots().clone();
     let [first, second, third] = [5, 9, 12].map(snapshot);
-    receive(&store, &first);
+    receive_snapshot(&store, &first);
     store.store(Incoming::Begin(second.clone())).unwrap();
     assert!(store.open(first.id()).unwrap().is_some());
-    install(&mut log, &first);
-    receive(&store, &second);
+    install_snapshot(&mut log, &first);
+    receive_snapshot(&store, &second);
     // Two snapshots wait for their writes, and the node abandons one of them.
-    receive(&store, &third);
+    receive_snapshot(&store, &third);
     store.store(Incoming::Abandon(third.id())).unwrap();
     assert!(store.open(third.id()).unwrap().is_none());
-    install(&mut log, &second);
+    install_snapshot(&mut log, &second);
     assert_eq!(store.held(), [first, second.clone()]);
     drop(log);
     assert_eq!(after_power_cut(&disk).snapshot, Some(second));
@@ -87,7 +87,7 @@ fn a_snapshot_that_has_arrived_waits_for_its_write_while_the_next_one_arrives() 
 
 /// The node heard that nothing is here, asks for the first piece, and waits for an answer.
 #[test]
-fn every_piece_is_answered_also_of_a_snapshot_that_found_no_room() {
+fn chunk_is_answered_after_snapshot_hit_full_disk() {
     let disk = SimDisk::new(1);
     let log = open(&disk).unwrap().log;
     let store = log.snapshots().clone();
@@ -100,21 +100,21 @@ fn every_piece_is_answered_also_of_a_snapshot_that_found_no_room() {
     assert_eq!(store.store(piece).unwrap(), Some((snapshot.id(), 0)));
     // The node abandons the snapshot, and begins again when it is offered again.
     store.store(Incoming::Abandon(snapshot.id())).unwrap();
-    receive(&store, &snapshot);
+    receive_snapshot(&store, &snapshot);
 }
 
 /// A snapshot that the node has accepted waits for its write, while the next one begins to arrive.
 #[test]
-fn a_snapshot_that_waits_for_its_write_is_not_given_up_for_the_next_one() {
-    let (disk, mut log) = log_of(10);
+fn pending_snapshots_are_kept_when_next_begins() {
+    let (disk, mut log) = log_with_entries(10);
     let (first, second) = (snapshot(50), snapshot(70));
     let store = log.snapshots().clone();
-    receive(&store, &first);
-    receive(&store, &second);
+    receive_snapshot(&store, &first);
+    receive_snapshot(&store, &second);
     store.store(Incoming::Begin(snapshot(90))).unwrap();
     for snapshot in [&first, &second] {
         assert!(store.open(snapshot.id()).unwrap().is_some());
-        install(&mut log, snapshot);
+        install_snapshot(&mut log, snapshot);
     }
     assert_eq!(store.held(), [first, second.clone()]);
     drop(log);
@@ -122,10 +122,10 @@ fn a_snapshot_that_waits_for_its_write_is_not_given_up_for_the_next_one() {
 }
 
 #[test]
-fn a_snapshot_comes_first_in_its_batch_or_not_at_all() {
+fn snapshot_in_middle_of_batch_is_rejected() {
     let disk = SimDisk::new(1);
     let mut log = open(&disk).unwrap().log;
-    receive(log.snapshots(), &snapshot(10));
+    receive_snapshot(log.snapshots(), &snapshot(10));
     let before = Write::detached(Some(vote(2)), None, vec![command(1, 2, 10)]);
     let install = Write::detached_snapshot(None, snapshot(10), Vec::new());
     let refusal = log.append(&[before, install]).unwrap_err();
@@ -134,13 +134,13 @@ fn a_snapshot_comes_first_in_its_batch_or_not_at_all() {
 
 /// The members come from the snapshot that replaced the log, even if the data after it is damaged.
 #[test]
-fn who_decides_alone_is_told_by_the_snapshot_that_was_installed() {
+fn sole_voter_check_uses_installed_snapshot_membership() {
     for (members_then, is_alone) in [(ALONE, true), (CLUSTER, false)] {
         let disk = SimDisk::new(1);
         let mut log = open(&disk).unwrap().log;
         let snapshot = Snapshot { base: base(members_then, 20), ..snapshot(20) };
-        receive(log.snapshots(), &snapshot);
-        install(&mut log, &snapshot);
+        receive_snapshot(log.snapshots(), &snapshot);
+        install_snapshot(&mut log, &snapshot);
         append(&mut log, 2, 21..=23);
         log.close().unwrap();
         disk.restart();
@@ -160,14 +160,14 @@ fn who_decides_alone_is_told_by_the_snapshot_that_was_installed() {
 /// Cuts the power at every operation of an installation, with the log synced before or after. The
 /// result is the old log, the snapshot alone, or the whole write.
 #[test]
-fn an_installation_cut_short_is_done_or_not() {
+fn snapshot_install_is_atomic_under_power_cuts() {
     let mut seen = [0; 3];
     for place in 0.. {
         let disk = SimDisk::new(1);
         let mut log = open(&disk).unwrap().log;
-        cast(&mut log, 2);
+        persist_vote(&mut log, 2);
         append(&mut log, 2, 1..=1);
-        receive(log.snapshots(), &snapshot(20));
+        receive_snapshot(log.snapshots(), &snapshot(20));
         let write = Write::detached_snapshot(None, snapshot(20), vec![command(21, 2, 10)]);
         disk.inject(Fault::PowerCut, place);
         if log.append(&[write]).and_then(|()| log.sync()).is_ok() {

@@ -2,5 +2,5 @@
 //! because of them.
 
 mod installs;
+mod maybe_not_durable;
 mod snapshot_store;
-mod unsure_snapshots;

@@ -12,7 +12,7 @@ use raft_wal::sim::{Damage, Fault, FaultRule, Operation, SimDisk};
 use raft_wal::{Log, OpenedLog, SnapshotStore, WalError};
 use xxhash_rust::xxh3::xxh3_128;
 
-fn store(disk: &SimDisk) -> (Log, SnapshotStore) {
+fn open_store(disk: &SimDisk) -> (Log, SnapshotStore) {
     let log = open(disk).unwrap().log;
     let store = log.snapshots().clone();
     (log, store)
@@ -22,18 +22,18 @@ fn chunk(snapshot: &Snapshot, offset: u64, bytes: Vec<u8>) -> Incoming {
     Incoming::Chunk { snapshot: snapshot.id(), offset, bytes: Bytes::from(bytes) }
 }
 
-fn temporary(disk: &SimDisk) -> usize {
+fn temp_file_count(disk: &SimDisk) -> usize {
     disk.names().iter().filter(|name| name.ends_with(".tmp")).count()
 }
 
-fn install(snapshot: &Snapshot) -> Write {
+fn install_write(snapshot: &Snapshot) -> Write {
     Write::detached_snapshot(Some(VOTE), snapshot.clone(), Vec::new())
 }
 
 #[test]
-fn a_snapshot_arrives_in_pieces_and_only_whole() {
+fn chunked_snapshot_is_usable_only_when_complete() {
     let disk = SimDisk::new(1);
-    let (mut log, store) = store(&disk);
+    let (mut log, store) = open_store(&disk);
     let (snapshot, content) = (snapshot(20), content(20));
     let held = |incoming| store.store(incoming).unwrap().map(|(_, held)| held);
     assert_eq!(held(chunk(&snapshot, 0, vec![1])), Some(0), "of none that was begun");
@@ -48,10 +48,10 @@ fn a_snapshot_arrives_in_pieces_and_only_whole() {
     let mut read = Vec::new();
     store.open(snapshot.id()).unwrap().unwrap().read_to_end(&mut read).unwrap();
     assert!(read == content, "complete, and readable before it is installed");
-    log.append(&[install(&snapshot)]).unwrap();
+    log.append(&[install_write(&snapshot)]).unwrap();
     log.sync().unwrap();
     assert_eq!(store.held(), std::slice::from_ref(&snapshot));
-    assert_eq!(temporary(&disk), 0);
+    assert_eq!(temp_file_count(&disk), 0);
     // A snapshot that is already here is not stored twice.
     log.append(&[Write::detached(None, None, vec![command(21, 2, 10)])]).unwrap();
     log.close().unwrap();
@@ -61,65 +61,65 @@ fn a_snapshot_arrives_in_pieces_and_only_whole() {
 }
 
 #[test]
-fn a_snapshot_that_arrives_damaged_is_none() {
+fn snapshot_received_corrupt_is_discarded() {
     let disk = SimDisk::new(1);
-    let (mut log, store) = store(&disk);
+    let (mut log, store) = open_store(&disk);
     let snapshot = snapshot(10);
     store.store(Incoming::Begin(snapshot.clone())).unwrap();
     let mut wrong = content(10);
     wrong[7] ^= 1;
     let told = store.store(chunk(&snapshot, 0, wrong)).unwrap();
     assert_eq!(told, Some((snapshot.id(), 0)));
-    assert_eq!(temporary(&disk), 0);
-    let refusal = log.append(&[install(&snapshot)]).unwrap_err();
+    assert_eq!(temp_file_count(&disk), 0);
+    let refusal = log.append(&[install_write(&snapshot)]).unwrap_err();
     assert!(matches!(refusal, WalError::Refused { .. }), "{refusal}");
     assert_eq!(store.held(), []);
 }
 
 #[test]
-fn a_snapshot_without_content_is_complete_at_once() {
+fn empty_snapshot_completes_immediately() {
     let disk = SimDisk::new(1);
-    let (mut log, store) = store(&disk);
+    let (mut log, store) = open_store(&disk);
     let empty = Snapshot { length: 0, digest: xxh3_128(&[]), ..snapshot(10) };
     store.store(Incoming::Begin(empty.clone())).unwrap();
-    log.append(&[install(&empty)]).unwrap();
+    log.append(&[install_write(&empty)]).unwrap();
     log.close().unwrap();
     disk.crash();
     assert_eq!(open(&disk).unwrap().restored.snapshot, Some(empty));
 }
 
 #[test]
-fn what_is_abandoned_or_replaced_leaves_nothing_behind() {
+fn abandoned_or_replaced_snapshot_leaves_no_files() {
     let disk = SimDisk::new(1);
-    let (_log, store) = store(&disk);
+    let (_log, store) = open_store(&disk);
     for index in [10, 20] {
         store.store(Incoming::Begin(snapshot(index))).unwrap();
-        assert_eq!(temporary(&disk), 1);
+        assert_eq!(temp_file_count(&disk), 1);
     }
     store.store(Incoming::Abandon(snapshot(10).id())).unwrap();
-    assert_eq!(temporary(&disk), 1, "that one is not on its way any more");
+    assert_eq!(temp_file_count(&disk), 1, "that one is not on its way any more");
     store.store(Incoming::Abandon(snapshot(20).id())).unwrap();
-    assert_eq!(temporary(&disk), 0);
+    assert_eq!(temp_file_count(&disk), 0);
     // This snapshot is complete, and then abandoned.
     store.store(Incoming::Begin(snapshot(10))).unwrap();
     store.store(chunk(&snapshot(10), 0, content(10))).unwrap();
     store.store(Incoming::Abandon(snapshot(10).id())).unwrap();
-    assert_eq!(temporary(&disk), 0);
+    assert_eq!(temp_file_count(&disk), 0);
     let mut writer = store.create(base(CLUSTER, 1)).unwrap();
     std::io::Write::write_all(&mut writer, &[1; 100_000]).unwrap();
     writer.flush().unwrap();
-    assert_eq!(temporary(&disk), 1);
+    assert_eq!(temp_file_count(&disk), 1);
     drop(writer);
-    assert_eq!(temporary(&disk), 0);
+    assert_eq!(temp_file_count(&disk), 0);
 }
 
 /// If anything fails while a snapshot is taken or arrives, the log continues, and no file remains.
 #[test]
-fn a_full_disk_gives_a_snapshot_up_and_keeps_the_log() {
+fn full_disk_aborts_snapshot_and_keeps_log() {
     for arriving in [false, true] {
         for room in [0, 1, 512, 1024, 50_000, 66_000, 66_600] {
             let disk = SimDisk::new(1);
-            let (mut log, store) = store(&disk);
+            let (mut log, store) = open_store(&disk);
             log.append(&[Write::detached(Some(VOTE), None, vec![command(1, 2, 10)])]).unwrap();
             log.sync().unwrap();
             disk.set_capacity(Some(disk.used_bytes() + room));
@@ -146,7 +146,7 @@ fn a_full_disk_gives_a_snapshot_up_and_keeps_the_log() {
             };
             let error = outcome.expect_err("there is no room");
             assert!(error.is_no_space(), "{room}: {error}");
-            assert_eq!((temporary(&disk), store.held().len()), (0, 0), "{room}");
+            assert_eq!((temp_file_count(&disk), store.held().len()), (0, 0), "{room}");
             log.append(&[Write::detached(None, None, vec![command(2, 2, 10)])]).unwrap();
             log.close().unwrap();
             disk.set_capacity(None);
@@ -157,10 +157,10 @@ fn a_full_disk_gives_a_snapshot_up_and_keeps_the_log() {
 }
 
 #[test]
-fn a_disk_that_fails_ends_a_snapshot_with_its_reason() {
+fn disk_failure_aborts_snapshot_with_cause() {
     for operation in [Operation::Create, Operation::Write, Operation::Sync, Operation::Rename] {
         let disk = SimDisk::new(1);
-        let (_log, store) = store(&disk);
+        let (_log, store) = open_store(&disk);
         let fault = FaultRule::new(Fault::Error).on(&[operation]).files("incomplete-");
         disk.add_fault(fault);
         let cut = store.create(base(CLUSTER, 1)).and_then(|mut writer| {
@@ -174,15 +174,15 @@ fn a_disk_that_fails_ends_a_snapshot_with_its_reason() {
     // If the removal fails too, the next start removes the file.
     let left = (0..8).filter(|seed| {
         let disk = SimDisk::new(*seed);
-        let (_log, store) = store(&disk);
+        let (_log, store) = open_store(&disk);
         let twice =
             FaultRule::new(Fault::Error).on(&[Operation::Write, Operation::Remove]).times(2);
         disk.add_fault(twice);
         assert!(store.create(base(CLUSTER, 1)).is_err());
-        let left = temporary(&disk);
+        let left = temp_file_count(&disk);
         disk.restart();
         open(&disk).unwrap();
-        assert_eq!(temporary(&disk), 0);
+        assert_eq!(temp_file_count(&disk), 0);
         left > 0
     });
     assert!(left.count() > 0, "a removal that fails may have happened");
@@ -191,9 +191,9 @@ fn a_disk_that_fails_ends_a_snapshot_with_its_reason() {
 /// A snapshot has only durable entries, so its term is never later than the vote. If it is, an
 /// older log with an older vote replaced the right one.
 #[test]
-fn a_log_that_is_older_than_its_snapshot_is_refused() {
+fn log_older_than_snapshot_is_rejected() {
     let disk = SimDisk::new(1);
-    let (mut log, store) = store(&disk);
+    let (mut log, store) = open_store(&disk);
     log.append(&[Write::detached(Some(VOTE), None, vec![command(1, 2, 10)])]).unwrap();
     log.sync().unwrap();
     let before = disk.fork(1);
@@ -213,7 +213,7 @@ fn a_log_that_is_older_than_its_snapshot_is_refused() {
 #[test]
 fn two_snapshots_are_kept() {
     let disk = SimDisk::new(1);
-    let (mut log, store) = store(&disk);
+    let (mut log, store) = open_store(&disk);
     log.append(&[Write::detached(Some(VOTE), None, Vec::new())]).unwrap();
     for index in 1..=5 {
         log.append(&[Write::detached(None, None, vec![command(index, 2, 10)])]).unwrap();
@@ -239,9 +239,9 @@ fn two_snapshots_are_kept() {
 
 /// An operation that frees space on a full disk needs none itself.
 #[test]
-fn a_compaction_makes_room_on_a_full_disk() {
+fn compaction_frees_space_on_full_disk() {
     let disk = SimDisk::new(1);
-    let (mut log, store) = store(&disk);
+    let (mut log, store) = open_store(&disk);
     log.append(&[Write::detached(Some(VOTE), None, Vec::new())]).unwrap();
     let append = |log: &mut Log, index| {
         let write = Write::detached(None, None, vec![command(index, 2, 900)]);
@@ -273,13 +273,13 @@ fn a_compaction_makes_room_on_a_full_disk() {
 
 /// A leader may send a snapshot that this node has taken itself.
 #[test]
-fn a_snapshot_that_is_held_already_need_not_arrive() {
+fn install_of_stored_snapshot_needs_no_transfer() {
     let disk = SimDisk::new(1);
-    let (mut log, store) = store(&disk);
+    let (mut log, store) = open_store(&disk);
     log.append(&[Write::detached(Some(VOTE), None, vec![command(1, 2, 10)])]).unwrap();
     log.sync().unwrap();
     let held = store.create(base(CLUSTER, 1)).unwrap().finish().unwrap();
-    log.append(&[install(&held)]).unwrap();
+    log.append(&[install_write(&held)]).unwrap();
     log.close().unwrap();
     disk.crash();
     let restored = open(&disk).unwrap().restored;
@@ -289,9 +289,9 @@ fn a_snapshot_that_is_held_already_need_not_arrive() {
 /// The log cannot begin with a segment whose base was truncated later. So the segment before it
 /// stays as long as the older snapshot may be needed.
 #[test]
-fn the_older_snapshot_finds_its_log_also_behind_a_truncation() {
+fn fallback_snapshot_keeps_log_across_truncation() {
     let disk = SimDisk::new(1);
-    let (mut log, store) = store(&disk);
+    let (mut log, store) = open_store(&disk);
     let segments = || disk.names().iter().filter(|name| name.starts_with("segment-")).count();
     let append = |log: &mut Log, vote, cut, entry: Entry| {
         log.append(&[Write::detached(vote, cut, vec![entry])]).unwrap();

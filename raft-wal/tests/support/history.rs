@@ -17,7 +17,7 @@ pub(crate) fn vote(term: u64) -> HardState {
     HardState { term: Term(term), voted_for: Some(node(2)) }
 }
 
-pub(crate) fn cast(log: &mut Log, term: u64) {
+pub(crate) fn persist_vote(log: &mut Log, term: u64) {
     log.append(&[Write::detached(Some(vote(term)), None, Vec::new())]).unwrap();
     log.sync().unwrap();
 }
@@ -31,15 +31,15 @@ pub(crate) fn append(log: &mut Log, term: u64, indexes: RangeInclusive<u64>) {
 }
 
 /// A log of this many entries.
-pub(crate) fn log_of(entries: u64) -> (SimDisk, Log) {
+pub(crate) fn log_with_entries(entries: u64) -> (SimDisk, Log) {
     let disk = SimDisk::new(1);
     let mut log = open(&disk).unwrap().log;
-    cast(&mut log, 2);
+    persist_vote(&mut log, 2);
     append(&mut log, 2, 1..=entries);
     (disk, log)
 }
 
-pub(crate) fn entries_behind(after: LogIndex, last: u64) -> Vec<Entry> {
+pub(crate) fn entries_after(after: LogIndex, last: u64) -> Vec<Entry> {
     (after.0 + 1..=last).map(|index| command(index, 2, 900)).collect()
 }
 
@@ -56,7 +56,7 @@ pub(crate) fn newest_snapshot(disk: &SimDisk) -> String {
 }
 
 /// Flips a bit in the middle of the used part of the file.
-pub(crate) fn spoil(disk: &SimDisk, name: &str) {
+pub(crate) fn corrupt_file(disk: &SimDisk, name: &str) {
     let bytes = disk.read(name).unwrap();
     let used = bytes.iter().rposition(|byte| *byte != 0).unwrap();
     assert!(disk.damage(name, &Damage::FlipBit { at: used as u64 * 3 / 4, bit: 3 }));
@@ -69,7 +69,7 @@ pub(crate) fn scrub_all(log: &mut Log, disk: &SimDisk) -> Vec<Scrubbed> {
 }
 
 /// Checks files until one is damaged.
-pub(crate) fn scrub(log: &mut Log) -> Repair {
+pub(crate) fn scrub_until_damage(log: &mut Log) -> Repair {
     for _ in 0..100 {
         let Some(job) = log.next_scrub() else { continue };
         let found = log.scrubbed(&job.run(|_| true).unwrap()).unwrap();
@@ -86,7 +86,7 @@ pub(crate) fn scrub_and_rewrite(log: &mut Log, disk: &SimDisk, last: u64) -> usi
     let damaged: Vec<Scrubbed> = damaged.collect();
     for scrubbed in &damaged {
         if let Repair::Entries { after } = log.scrubbed(scrubbed).unwrap() {
-            log.rewrite(&entries_behind(after, last)).unwrap();
+            log.rewrite(&entries_after(after, last)).unwrap();
         }
     }
     damaged.len()
@@ -105,14 +105,14 @@ pub(crate) fn after_power_cut(disk: &SimDisk) -> Restored {
 }
 
 /// Takes a snapshot of the node's own state machine.
-pub(crate) fn cut(log: &Log, index: u64) -> Snapshot {
+pub(crate) fn take_snapshot(log: &Log, index: u64) -> Snapshot {
     let mut writer = log.snapshots().create(base(CLUSTER, index)).unwrap();
     writer.write(&content(index)).unwrap();
     writer.finish().unwrap()
 }
 
 /// Receives a whole snapshot from another node.
-pub(crate) fn receive(store: &SnapshotStore, snapshot: &Snapshot) {
+pub(crate) fn receive_snapshot(store: &SnapshotStore, snapshot: &Snapshot) {
     store.store(Incoming::Begin(snapshot.clone())).unwrap();
     let bytes = Bytes::from(content(snapshot.index().0));
     let chunk = Incoming::Chunk { snapshot: snapshot.id(), offset: 0, bytes };
@@ -120,7 +120,7 @@ pub(crate) fn receive(store: &SnapshotStore, snapshot: &Snapshot) {
 }
 
 /// Replaces the log with a snapshot.
-pub(crate) fn install(log: &mut Log, snapshot: &Snapshot) {
+pub(crate) fn install_snapshot(log: &mut Log, snapshot: &Snapshot) {
     log.append(&[Write::detached_snapshot(Some(vote(2)), snapshot.clone(), Vec::new())]).unwrap();
     log.sync().unwrap();
 }

@@ -1,12 +1,12 @@
 //! Shared test code: random writes, and a twin with the state that a log must remember.
 #![allow(dead_code, reason = "each test program uses a part of it")]
 
-pub(crate) mod between;
 pub(crate) mod history;
-pub(crate) mod life;
+pub(crate) mod hooks;
 pub(crate) mod model;
+pub(crate) mod recording;
 pub(crate) mod snapshots;
-pub(crate) mod watched;
+pub(crate) mod workload;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -19,10 +19,10 @@ use raft_wal::sim::SimDisk;
 use raft_wal::{Log, OpenError, OpenedLog, SEGMENT_BYTES_MIN, WalConfig};
 
 /// The time after which a test gives up waiting for the log's threads.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(crate) fn wait_until(what: &str, is_so: impl Fn() -> bool) {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     while !is_so() {
         assert!(Instant::now() < deadline, "waited for ever: {what}");
         std::thread::yield_now();
@@ -40,11 +40,11 @@ pub(crate) fn members(ids: &[u64]) -> Membership {
 /// A node with the smallest segments, so that logs roll often.
 pub(crate) fn config() -> WalConfig {
     let config = WalConfig::new("simulated", "tests", node(1), members(&[1, 2, 3]));
-    with(config, |it| it.segment_bytes = SEGMENT_BYTES_MIN)
+    configure(config, |it| it.segment_bytes = SEGMENT_BYTES_MIN)
 }
 
 /// The same configuration with a change.
-pub(crate) fn with(mut config: WalConfig, change: impl FnOnce(&mut WalConfig)) -> WalConfig {
+pub(crate) fn configure(mut config: WalConfig, change: impl FnOnce(&mut WalConfig)) -> WalConfig {
     change(&mut config);
     config
 }
@@ -76,12 +76,12 @@ impl Random {
 
 /// The state that a log must remember, in the simplest implementation.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Twin {
+pub(crate) struct LogModel {
     pub(crate) hard_state: HardState,
     pub(crate) entries: Vec<Entry>,
 }
 
-impl Twin {
+impl LogModel {
     pub(crate) fn apply(&mut self, write: &Write) {
         self.hard_state = write.hard_state().unwrap_or(self.hard_state);
         if let Some(from) = write.truncate_from() {
@@ -96,11 +96,11 @@ impl Twin {
 
     /// A random write that continues this log as Raft would.
     pub(crate) fn random_write(&self, random: &mut Random) -> Write {
-        self.random_write_behind(random, LogPosition::ZERO, 0)
+        self.random_write_after(random, LogPosition::ZERO, 0)
     }
 
     /// The same for a log with this `base`, whose entries up to `fixed` are committed.
-    pub(crate) fn random_write_behind(
+    pub(crate) fn random_write_after(
         &self,
         random: &mut Random,
         base: LogPosition,
@@ -165,7 +165,7 @@ fn random_entry(random: &mut Random, index: u64, term: Term) -> Entry {
 }
 
 /// The same as [`Restored`], without the fields that are constant here.
-pub(crate) fn twin_of(restored: &Restored) -> Twin {
+pub(crate) fn model_of(restored: &Restored) -> LogModel {
     assert_eq!(restored.base, raft_core::LogBase::initial(members(&[1, 2, 3])));
-    Twin { hard_state: restored.hard_state, entries: restored.entries.clone() }
+    LogModel { hard_state: restored.hard_state, entries: restored.entries.clone() }
 }

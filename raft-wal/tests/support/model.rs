@@ -12,13 +12,13 @@ use raft_core::{
 use raft_wal::{Log, SnapshotStore, WalError};
 use xxhash_rust::xxh3::xxh3_128;
 
-use super::{Random, Twin, members, node};
+use super::{LogModel, Random, members, node};
 
 /// The state that a log must remember.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct State {
     /// The vote, and all entries after `base`: compaction removes none of them here.
-    pub(crate) twin: Twin,
+    pub(crate) twin: LogModel,
     /// The base of the log since a snapshot replaced it; initially the beginning.
     pub(crate) base: LogBase,
     /// The node does not need the log up to this index.
@@ -46,7 +46,7 @@ pub(crate) struct Model {
 impl Model {
     pub(crate) fn new() -> Self {
         let base = LogBase::initial(members(&[1, 2, 3]));
-        let first = State { twin: Twin::default(), base, compacted: LogIndex(0) };
+        let first = State { twin: LogModel::default(), base, compacted: LogIndex(0) };
         Self {
             states: vec![first],
             snapshots: Vec::new(),
@@ -61,7 +61,7 @@ impl Model {
         *self.done.entry(what).or_default() += 1;
     }
 
-    pub(crate) fn now(&self) -> &State {
+    pub(crate) fn current_state(&self) -> &State {
         self.states.last().unwrap()
     }
 
@@ -74,15 +74,19 @@ impl Model {
     }
 
     /// The newest snapshot that the node knows.
-    fn newest_known(&self) -> LogIndex {
+    fn newest_known_snapshot(&self) -> LogIndex {
         let possible = self.possible.last().map_or(LogIndex(0), Snapshot::index);
         self.newest_snapshot().max(possible)
     }
 
     /// Runs a random action on the log, and records it.
-    pub(crate) fn act(&mut self, log: &mut Log, random: &mut Random) -> Result<(), WalError> {
+    pub(crate) fn random_action(
+        &mut self,
+        log: &mut Log,
+        random: &mut Random,
+    ) -> Result<(), WalError> {
         match random.below(12) {
-            0 => self.cut(log, random),
+            0 => self.take_snapshot(log, random),
             1 => self.compact(log, random),
             2 if random.one_in(3) => self.install(log, random),
             3 => {
@@ -113,9 +117,9 @@ impl Model {
     fn write(&mut self, log: &mut Log, random: &mut Random) -> Result<(), WalError> {
         let writes: Vec<Write> = (0..1 + random.below(3))
             .map(|_| {
-                let mut state = self.now().clone();
-                let first = self.committed.max(self.newest_known()).0;
-                let write = state.twin.random_write_behind(random, state.base.position, first);
+                let mut state = self.current_state().clone();
+                let first = self.committed.max(self.newest_known_snapshot()).0;
+                let write = state.twin.random_write_after(random, state.base.position, first);
                 state.twin.apply(&write);
                 self.states.push(state);
                 write
@@ -136,9 +140,9 @@ impl Model {
     }
 
     /// Takes a snapshot of applied entries.
-    fn cut(&mut self, log: &Log, random: &mut Random) -> Result<(), WalError> {
-        let (newest, state) = (self.newest_known().0, self.now());
-        let new = state.last().index.0.saturating_sub(newest);
+    fn take_snapshot(&mut self, log: &Log, random: &mut Random) -> Result<(), WalError> {
+        let (newest, state) = (self.newest_known_snapshot().0, self.current_state());
+        let new = state.last_position().index.0.saturating_sub(newest);
         if new == 0 {
             return Ok(());
         }
@@ -157,9 +161,9 @@ impl Model {
     }
 
     fn compact(&mut self, log: &mut Log, random: &mut Random) -> Result<(), WalError> {
-        let mut state = self.now().clone();
+        let mut state = self.current_state().clone();
         let from = state.compacted.max(state.base.position.index).0;
-        let Some(more) = self.newest_known().0.checked_sub(from) else { return Ok(()) };
+        let Some(more) = self.newest_known_snapshot().0.checked_sub(from) else { return Ok(()) };
         let base = state.base_at(LogIndex(from + random.below(more + 1)));
         state.compacted = base.position.index;
         self.committed = self.committed.max(state.compacted);
@@ -172,10 +176,11 @@ impl Model {
 
     /// Replaces the log with a leader's snapshot.
     fn install(&mut self, log: &mut Log, random: &mut Random) -> Result<(), WalError> {
-        let state = self.now().clone();
+        let state = self.current_state().clone();
         let term = state.twin.hard_state.term.next();
         // It replaces entries that were not committed, and may go less far than they do.
-        let (first, last) = (self.committed.max(self.newest_known()).0, state.last().index.0);
+        let (first, last) =
+            (self.committed.max(self.newest_known_snapshot()).0, state.last_position().index.0);
         let index = first + 1 + random.below(last.saturating_sub(first) + 9);
         let mut base = state.base_at(LogIndex(index.min(last)));
         base.position = LogPosition::new(term, LogIndex(index));
@@ -191,7 +196,7 @@ impl Model {
         }
         assert_eq!(held, snapshot.length);
         let vote = HardState { term, voted_for: None };
-        let mut twin = Twin { hard_state: vote, entries: Vec::new() };
+        let mut twin = LogModel { hard_state: vote, entries: Vec::new() };
         let entries = twin.random_entries(random, base.position.index, term);
         let write = Write::detached_snapshot(Some(vote), snapshot.clone(), entries);
         twin.entries = write.entries().to_vec();
@@ -211,7 +216,7 @@ impl Model {
 
     /// Writes the log again, as after damage to the oldest segment.
     fn rewrite(&mut self, log: &mut Log) -> Result<(), WalError> {
-        let state = self.now();
+        let state = self.current_state();
         if state.compacted < self.committed {
             return Ok(()); // The log may know of the compaction or not.
         }
@@ -239,7 +244,12 @@ impl Model {
     /// If the log does not begin at its beginning, there must be an intact snapshot, at least as
     /// new as the last complete one. From here on the state counts as acknowledged, because the
     /// node has told others what it remembers.
-    pub(crate) fn check(&mut self, restored: &Restored, store: &SnapshotStore, context: &str) {
+    pub(crate) fn check_recovered(
+        &mut self,
+        restored: &Restored,
+        store: &SnapshotStore,
+        context: &str,
+    ) {
         let node = Node::new(Config::new(node(1), 1), restored.clone(), Instant::default());
         assert!(node.is_ok(), "{context}: {:?}", node.err());
         let newest = self.newest_snapshot();
@@ -257,7 +267,7 @@ impl Model {
         let held = found.as_ref().map_or(LogIndex(0), Snapshot::index);
         assert!(held >= newest, "{context}: the snapshot of {newest} is lost, {held} is there");
         assert!(restored.base.position.index <= held, "{context}: {:?}", restored.base);
-        let known = self.states.iter().rposition(|state| state.is_remembered_by(restored));
+        let known = self.states.iter().rposition(|state| state.matches_restored(restored));
         let known = known.or_else(|| {
             // The snapshot was installed, but the log does not record it yet: only the snapshot
             // counts.
@@ -265,7 +275,7 @@ impl Model {
             let discarded = restored.entries.is_empty() && restored.base == snapshot.base;
             let vote = |state: &State| state.twin.hard_state == restored.hard_state;
             let state = self.states.iter().rposition(|state| discarded && vote(state))?;
-            let twin = Twin { hard_state: restored.hard_state, entries: Vec::new() };
+            let twin = LogModel { hard_state: restored.hard_state, entries: Vec::new() };
             let (base, compacted) = (snapshot.base.clone(), snapshot.index());
             self.committed = compacted;
             // The log relies on the snapshot from now on.
@@ -279,8 +289,8 @@ impl Model {
                 restored.base.position,
                 restored.entries.last().map(Entry::position),
                 restored.hard_state,
-                self.states.first().map(State::sketch),
-                self.states.last().map(State::sketch),
+                self.states.first().map(State::summary),
+                self.states.last().map(State::summary),
             );
         };
         let mut state = self.states.swap_remove(known);
@@ -293,11 +303,11 @@ impl Model {
 }
 
 impl State {
-    fn sketch(&self) -> impl std::fmt::Debug {
-        (self.base.position, self.last(), self.twin.hard_state, self.compacted)
+    fn summary(&self) -> impl std::fmt::Debug {
+        (self.base.position, self.last_position(), self.twin.hard_state, self.compacted)
     }
 
-    fn last(&self) -> LogPosition {
+    fn last_position(&self) -> LogPosition {
         self.twin.entries.last().map_or(self.base.position, Entry::position)
     }
 
@@ -313,10 +323,10 @@ impl State {
         base
     }
 
-    fn is_remembered_by(&self, restored: &Restored) -> bool {
+    fn matches_restored(&self, restored: &Restored) -> bool {
         let Restored { hard_state, base, entries, incarnation, lost, .. } = restored;
         let index = base.position.index;
-        let known = index >= self.base.position.index && index <= self.last().index;
+        let known = index >= self.base.position.index && index <= self.last_position().index;
         known
             && *hard_state == self.twin.hard_state
             && *base == self.base_at(index)

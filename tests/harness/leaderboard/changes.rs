@@ -22,7 +22,7 @@ const OPERATORS: [Operator; 6] = [
 ];
 
 /// The next change, encoded as a command.
-pub fn next(key: Option<&str>, random: &mut fastrand::Rng) -> Bytes {
+pub fn random_change(key: Option<&str>, random: &mut fastrand::Rng) -> Bytes {
     let key = key.map(|key| IdempotencyKey::new(key).expect("a short key"));
     let board = one_of(random, &BOARDS);
     let change = match random.u8(..16) {
@@ -31,7 +31,7 @@ pub fn next(key: Option<&str>, random: &mut fastrand::Rng) -> Bytes {
         2 => Change::Turn,
         3..7 => {
             let presence = one_of(random, &[Presence::Present, Presence::Either, Presence::Absent]);
-            Change::SetBoard { board, presence, rules: rules(random) }
+            Change::SetBoard { board, presence, rules: random_rules(random) }
         }
         _ => {
             let season = (random.u8(..8) == 0).then(|| one_of(random, &["winter", "spring"]));
@@ -47,7 +47,7 @@ pub fn next(key: Option<&str>, random: &mut fastrand::Rng) -> Bytes {
     change.encode(key.as_ref())
 }
 
-fn rules(random: &mut fastrand::Rng) -> RulesChange {
+fn random_rules(random: &mut fastrand::Rng) -> RulesChange {
     let season = one_of(random, &[None, Some("winter"), Some("spring")]);
     let season = season.map(|name| SeasonName::new(name).expect("a name that is free"));
     let windows = Window::ALL.into_iter().filter(|_| random.bool()).collect();

@@ -21,9 +21,9 @@ use raft_sim::simulation::clients::RETRY_MAX;
 use registers::{Answer, Asked, Observed};
 
 /// The shipping leaderboard as a state machine of the simulation.
-pub struct Replicated(Leaderboard);
+pub struct LeaderboardMachine(Leaderboard);
 
-impl StateMachine for Replicated {
+impl StateMachine for LeaderboardMachine {
     fn apply(&mut self, position: LogPosition, timestamp: Timestamp, command: &Bytes) -> Bytes {
         match Command::decode(command) {
             Ok(_) => self.0.apply_command(position, timestamp, command).encode(),
@@ -69,7 +69,7 @@ const NOBODY: &str = "not on the board";
 
 /// Clients that vote, most of them with idempotency keys, and read the board. Some also use other
 /// boards.
-pub struct Voters {
+pub struct VotingWorkload {
     limits: Limits,
     players: u64,
     /// The number of votes in eight that have a key.
@@ -80,9 +80,9 @@ pub struct Voters {
     elsewhere: u8,
 }
 
-impl Voters {
+impl VotingWorkload {
     /// Draws the settings for this seed.
-    pub fn of_seed(seed: u64) -> Self {
+    pub fn from_seed(seed: u64) -> Self {
         let mut random = fastrand::Rng::with_seed(seed ^ 0x707E);
         // Keep as few keys as possible, and only as long as a client may repeat one, by the clocks
         // of any two leaders. Or keep the generous defaults.
@@ -98,11 +98,11 @@ impl Voters {
     }
 }
 
-impl Workload for Voters {
-    type Machine = Replicated;
+impl Workload for VotingWorkload {
+    type Machine = LeaderboardMachine;
 
-    fn machine(&self) -> Replicated {
-        Replicated(Leaderboard::with_limits(self.limits))
+    fn machine(&self) -> LeaderboardMachine {
+        LeaderboardMachine(Leaderboard::with_limits(self.limits))
     }
 
     fn next(&self, client: u64, number: u64, random: &mut fastrand::Rng) -> Operation {
@@ -118,7 +118,7 @@ impl Workload for Voters {
         let keyed = random.u8(..8) < self.keyed;
         let key = format!("{client}-{number}");
         if random.u8(..16) < self.elsewhere {
-            let command = changes::next(keyed.then_some(&key), random);
+            let command = changes::random_change(keyed.then_some(&key), random);
             return Operation::Write { command, repeatable: keyed };
         }
         // Scores have bounds, which a few votes try to exceed. The other votes differ so much that
@@ -178,7 +178,8 @@ impl Workload for Voters {
     }
 
     fn check(&self, history: &History) -> Result<(), String> {
-        let observed: Vec<Observed> = history.operations().iter().filter_map(observe).collect();
+        let observed: Vec<Observed> =
+            history.operations().iter().filter_map(to_observation).collect();
         registers::check(&observed)
     }
 }
@@ -188,7 +189,7 @@ fn decode(response: &Bytes) -> Reply {
 }
 
 /// The observation of one player's score in an operation, if there is one.
-fn observe(record: &Record) -> Option<Observed> {
+fn to_observation(record: &Record) -> Option<Observed> {
     let (player, asked) = match &record.request {
         Request::Write { command, .. } => {
             let Ok(Command::AddVote(vote)) = Command::decode(command) else { return None };
@@ -207,16 +208,16 @@ fn observe(record: &Record) -> Option<Observed> {
         // The search would try every possible outcome of an open operation. The log knows the
         // outcome: nothing, or this response at an unknown time.
         End::Open => {
-            record.decided.as_ref().map(|(_, response)| (u64::MAX, answer(asked, response)))
+            record.decided.as_ref().map(|(_, response)| (u64::MAX, decode_answer(asked, response)))
         }
         End::Refused { at } => Some((*at, Answer::NotApplied)),
-        End::Answered { at, response, .. } => Some((*at, answer(asked, response))),
+        End::Answered { at, response, .. } => Some((*at, decode_answer(asked, response))),
     };
     let Record { client, called, .. } = *record;
     Some(Observed { client, player, call: called, asked, answered })
 }
 
-fn answer(asked: Asked, response: &Bytes) -> Answer {
+fn decode_answer(asked: Asked, response: &Bytes) -> Answer {
     if asked == Asked::Read {
         let text = std::str::from_utf8(response).expect("an answer of ours is text");
         return Answer::Score(text.parse().ok());

@@ -60,7 +60,7 @@ pub fn check(history: &[Observed]) -> Result<(), String> {
         let happened = observed
             .into_iter()
             .filter(|one| !matches!(one.answered, Some((_, Answer::NotApplied))));
-        let operations: Vec<_> = happened.map(operation).collect();
+        let operations: Vec<_> = happened.map(to_operation).collect();
         linearizability::check(&Register, &operations, BUDGET)
             .into_result()
             .map_err(|why| format!("player {player:?}: {why}"))?;
@@ -68,7 +68,7 @@ pub fn check(history: &[Observed]) -> Result<(), String> {
     Ok(())
 }
 
-fn operation(observed: &Observed) -> Operation<Asked, Answer> {
+fn to_operation(observed: &Observed) -> Operation<Asked, Answer> {
     let &Observed { client, call, asked, answered, .. } = observed;
     Operation { client, call, input: asked, returned: answered }
 }

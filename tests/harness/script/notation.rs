@@ -11,7 +11,7 @@ use raft_core::{
 /// `group=N` and `incarnation=N` (0 by default); `life=N` and `campaign=N` of the question in votes
 /// and read indexes (1 by default); `digest=N` and `membership_index=N` of a snapshot (0 by
 /// default).
-pub fn envelope(text: &str) -> Result<Envelope, String> {
+pub fn parse_envelope(text: &str) -> Result<Envelope, String> {
     let text = text.trim();
     let (plain, extra) = split_extra(text);
     let words: Vec<&str> = plain.split_whitespace().collect();
@@ -23,14 +23,14 @@ pub fn envelope(text: &str) -> Result<Envelope, String> {
     let campaign = QuestionId { life, number: extra_number(&extra, "campaign")?.unwrap_or(1) };
     let envelope = Envelope {
         group: GroupId(extra_number(&extra, "group")?.unwrap_or(0)),
-        from: node(from)?,
-        to: node(to)?,
-        term: Term(number(term)?),
+        from: parse_node(from)?,
+        to: parse_node(to)?,
+        term: Term(parse_number(term)?),
         incarnation: Incarnation(extra_number(&extra, "incarnation")?.unwrap_or(0)),
-        message: message(
+        message: parse_message(
             name,
             rest,
-            &Extra {
+            &ExtraFields {
                 campaign,
                 digest: extra_number(&extra, "digest")?.unwrap_or(0).into(),
                 membership_index: LogIndex(extra_number(&extra, "membership_index")?.unwrap_or(0)),
@@ -46,7 +46,7 @@ pub fn envelope(text: &str) -> Result<Envelope, String> {
 const EXTRA: [&str; 6] = ["group", "life", "campaign", "incarnation", "digest", "membership_index"];
 
 /// The fields that the notation omits.
-struct Extra {
+struct ExtraFields {
     campaign: QuestionId,
     digest: u128,
     membership_index: LogIndex,
@@ -62,27 +62,29 @@ fn split_extra(text: &str) -> (String, Vec<&str>) {
 
 fn extra_number(extra: &[&str], key: &str) -> Result<Option<u64>, String> {
     let value = extra.iter().find_map(|word| word.strip_prefix(key)?.strip_prefix('='));
-    value.map(number).transpose()
+    value.map(parse_number).transpose()
 }
 
-fn message(name: &str, rest: &[&str], extra: &Extra) -> Result<Message, String> {
+fn parse_message(name: &str, rest: &[&str], extra: &ExtraFields) -> Result<Message, String> {
     Ok(match name {
-        "AppendEntries" | "AppendEntriesReply" => replication(name, rest)?,
+        "AppendEntries" | "AppendEntriesReply" => parse_replication(name, rest)?,
         "ReadIndex" => {
-            let ticket = ticket(name, rest, extra)?;
+            let ticket = parse_request_id(name, rest, extra)?;
             Message::ReadIndex { ticket, lease: rest.contains(&"lease") }
         }
         "ReadIndexReply" => {
-            let ticket = ticket(name, rest, extra)?;
-            Message::ReadIndexReply { ticket, index: index(name, rest, "index").ok() }
+            let ticket = parse_request_id(name, rest, extra)?;
+            Message::ReadIndexReply { ticket, index: parse_index(name, rest, "index").ok() }
         }
-        "InstallSnapshot" | "SnapshotRequest" | "SnapshotChunk" => snapshot(name, rest, extra)?,
+        "InstallSnapshot" | "SnapshotRequest" | "SnapshotChunk" => {
+            parse_snapshot(name, rest, extra)?
+        }
         "TimeoutNow" => Message::TimeoutNow,
-        _ => election(name, rest, extra)?,
+        _ => parse_election(name, rest, extra)?,
     })
 }
 
-fn election(name: &str, rest: &[&str], extra: &Extra) -> Result<Message, String> {
+fn parse_election(name: &str, rest: &[&str], extra: &ExtraFields) -> Result<Message, String> {
     let (kind, is_reply) = match name.strip_suffix("Reply") {
         Some(kind) => (kind, true),
         None => (name, false),
@@ -97,76 +99,76 @@ fn election(name: &str, rest: &[&str], extra: &Extra) -> Result<Message, String>
     if is_reply {
         return Ok(Message::RequestVoteReply { ballot, granted: rest.contains(&"granted") });
     }
-    Ok(Message::RequestVote { ballot, last: position(field(name, rest, "last")?)? })
+    Ok(Message::RequestVote { ballot, last: parse_position(find_field(name, rest, "last")?)? })
 }
 
-fn replication(name: &str, rest: &[&str]) -> Result<Message, String> {
-    let round = Round(number(field(name, rest, "round")?)?);
+fn parse_replication(name: &str, rest: &[&str]) -> Result<Message, String> {
+    let round = Round(parse_number(find_field(name, rest, "round")?)?);
     if name == "AppendEntries" {
         return Ok(Message::AppendEntries {
-            prev: position(field(name, rest, "prev")?)?,
-            entries: entries(rest)?.into(),
-            commit: index(name, rest, "commit")?,
+            prev: parse_position(find_field(name, rest, "prev")?)?,
+            entries: parse_entries(rest)?.into(),
+            commit: parse_index(name, rest, "commit")?,
             round,
         });
     }
     let outcome = if rest.contains(&"refused") {
-        let hint = position(field(name, rest, "hint")?)?;
-        AppendOutcome::Refused { prev: index(name, rest, "prev")?, hint }
+        let hint = parse_position(find_field(name, rest, "hint")?)?;
+        AppendOutcome::Refused { prev: parse_index(name, rest, "prev")?, hint }
     } else {
-        let durable = index(name, rest, "durable")?;
-        let received = index(name, rest, "received").unwrap_or(durable);
+        let durable = parse_index(name, rest, "durable")?;
+        let received = parse_index(name, rest, "received").unwrap_or(durable);
         AppendOutcome::Accepted { durable, received }
     };
     Ok(Message::AppendEntriesReply { round, outcome })
 }
 
-fn snapshot(name: &str, rest: &[&str], extra: &Extra) -> Result<Message, String> {
+fn parse_snapshot(name: &str, rest: &[&str], extra: &ExtraFields) -> Result<Message, String> {
     let Some((id, rest)) = rest.split_first() else {
         return Err(format!("{name} needs a snapshot such as 8@2/38"));
     };
     let (at, length) = id.split_once('/').ok_or("a snapshot is like 8@2/38")?;
-    let (at, length, digest) = (position(at)?, number(length)?, extra.digest);
+    let (at, length, digest) = (parse_position(at)?, parse_number(length)?, extra.digest);
     if name == "InstallSnapshot" {
         let base = LogBase {
             position: at,
             timestamp: Timestamp(0),
-            membership: membership(&rest.join(" "))?,
+            membership: parse_membership(&rest.join(" "))?,
             membership_index: extra.membership_index,
         };
         return Ok(Message::InstallSnapshot { snapshot: Snapshot { base, length, digest } });
     }
     let snapshot = SnapshotId { position: at, length, digest };
-    let offset = number(field(name, rest, "offset")?)?;
+    let offset = parse_number(find_field(name, rest, "offset")?)?;
     if name == "SnapshotRequest" {
         return Ok(Message::SnapshotRequest { snapshot, offset });
     }
     let bytes = if rest.contains(&"gone") {
         None
     } else {
-        let count = number(field(name, rest, "bytes")?)?;
+        let count = parse_number(find_field(name, rest, "bytes")?)?;
         Some(vec![0; usize::try_from(count).map_err(|error| error.to_string())?].into())
     };
     Ok(Message::SnapshotChunk { snapshot, offset, bytes })
 }
 
-fn field<'a>(name: &str, rest: &[&'a str], key: &str) -> Result<&'a str, String> {
+fn find_field<'a>(name: &str, rest: &[&'a str], key: &str) -> Result<&'a str, String> {
     let value = rest.iter().find_map(|word| word.strip_prefix(key)?.strip_prefix('='));
     value.ok_or_else(|| format!("{name} needs {key}="))
 }
 
-fn index(name: &str, rest: &[&str], key: &str) -> Result<LogIndex, String> {
-    field(name, rest, key).and_then(number).map(LogIndex)
+fn parse_index(name: &str, rest: &[&str], key: &str) -> Result<LogIndex, String> {
+    find_field(name, rest, key).and_then(parse_number).map(LogIndex)
 }
 
-fn ticket(name: &str, rest: &[&str], extra: &Extra) -> Result<QuestionId, String> {
+fn parse_request_id(name: &str, rest: &[&str], extra: &ExtraFields) -> Result<QuestionId, String> {
     let ticket = rest.first().and_then(|word| word.strip_prefix('#'));
-    let number = number(ticket.ok_or_else(|| format!("{name} needs #NUMBER"))?)?;
+    let number = parse_number(ticket.ok_or_else(|| format!("{name} needs #NUMBER"))?)?;
     Ok(QuestionId { life: extra.campaign.life, number })
 }
 
 /// Parses `{n1 n2 from n1 n3 learning n4}`.
-pub fn membership(text: &str) -> Result<Membership, String> {
+pub fn parse_membership(text: &str) -> Result<Membership, String> {
     let inner = text.strip_prefix('{').and_then(|text| text.strip_suffix('}'));
     let mut lists = [Vec::new(), Vec::new(), Vec::new()];
     let mut list = 0;
@@ -174,7 +176,7 @@ pub fn membership(text: &str) -> Result<Membership, String> {
         match word {
             "from" => list = 1,
             "learning" => list = 2,
-            id => lists[list].push(node(id)?),
+            id => lists[list].push(parse_node(id)?),
         }
     }
     let [voters, outgoing, learners] = lists;
@@ -182,7 +184,7 @@ pub fn membership(text: &str) -> Result<Membership, String> {
 }
 
 /// Parses `[1@1 2@1=a 3@1={n1 n2}]` at the end of a message.
-fn entries(words: &[&str]) -> Result<Vec<Entry>, String> {
+fn parse_entries(words: &[&str]) -> Result<Vec<Entry>, String> {
     let start =
         words.iter().position(|word| word.starts_with('[')).ok_or("entries are like [1@1]")?;
     let text = words[start..].join(" ");
@@ -196,34 +198,34 @@ fn entries(words: &[&str]) -> Result<Vec<Entry>, String> {
             letter == ' ' && depth == 0
         });
         let (first, others) = rest.split_at(end.unwrap_or(rest.len()));
-        entries.push(entry(first)?);
+        entries.push(parse_entry(first)?);
         rest = others.trim_start();
     }
     Ok(entries)
 }
 
-fn entry(text: &str) -> Result<Entry, String> {
+fn parse_entry(text: &str) -> Result<Entry, String> {
     let (at, payload) = match text.split_once('=') {
         Some((at, members)) if members.starts_with('{') => {
-            (at, Payload::Membership(membership(members)?))
+            (at, Payload::Membership(parse_membership(members)?))
         }
         Some((at, command)) => (at, Payload::Command(Bytes::copy_from_slice(command.as_bytes()))),
         None => (text, Payload::Noop),
     };
-    let LogPosition { term, index } = position(at)?;
+    let LogPosition { term, index } = parse_position(at)?;
     Ok(Entry { index, term, timestamp: Timestamp(0), payload })
 }
 
-fn position(text: &str) -> Result<LogPosition, String> {
+fn parse_position(text: &str) -> Result<LogPosition, String> {
     let (index, term) = text.split_once('@').ok_or_else(|| format!("no position: {text}"))?;
-    Ok(LogPosition::new(Term(number(term)?), LogIndex(number(index)?)))
+    Ok(LogPosition::new(Term(parse_number(term)?), LogIndex(parse_number(index)?)))
 }
 
-fn node(text: &str) -> Result<NodeId, String> {
-    let id = text.strip_prefix('n').map(number).transpose()?.and_then(NodeId::new);
+fn parse_node(text: &str) -> Result<NodeId, String> {
+    let id = text.strip_prefix('n').map(parse_number).transpose()?.and_then(NodeId::new);
     id.ok_or_else(|| format!("a node is like n1, not {text}"))
 }
 
-fn number(text: &str) -> Result<u64, String> {
+fn parse_number(text: &str) -> Result<u64, String> {
     text.parse().map_err(|error| format!("{text:?}: {error}"))
 }

@@ -13,7 +13,7 @@ use raft_core::{
     RoleKind, Term, Timestamp,
 };
 
-use super::{Which, settings};
+use super::{MessageFilter, settings};
 use raft_sim::cluster::{Cluster, Effects, n};
 use raft_sim::transcript;
 
@@ -57,13 +57,18 @@ impl Stage {
         Ok(())
     }
 
-    pub fn add(&mut self, id: NodeId) -> Outcome {
+    pub fn add_node(&mut self, id: NodeId) -> Outcome {
         self.cluster()?.add(id);
         Ok(())
     }
 
     /// Restarts a node with this hard state and log on its disk. The entries are no-ops.
-    pub fn put_on_disk(&mut self, id: NodeId, hard_state: HardState, terms: &[Term]) -> Outcome {
+    pub fn restart_with_disk(
+        &mut self,
+        id: NodeId,
+        hard_state: HardState,
+        terms: &[Term],
+    ) -> Outcome {
         let cluster = self.cluster()?;
         cluster.checker.forgo_spec();
         cluster.crash(id, 0);
@@ -80,7 +85,7 @@ impl Stage {
     }
 
     /// Makes the clock of a node fast by this many millionths.
-    pub fn drift(&mut self, id: NodeId, ppm: i64) -> Outcome {
+    pub fn set_drift(&mut self, id: NodeId, ppm: i64) -> Outcome {
         let cluster = self.cluster()?;
         if cluster.now != Instant::default() {
             return Err("a clock goes wrong from the start, before time passes".into());
@@ -103,7 +108,7 @@ impl Stage {
                 cluster.now = until;
                 return Ok(());
             };
-            self.timer(id, deadline)?;
+            self.fire_timer(id, deadline)?;
             if connected {
                 self.stabilize()?;
             }
@@ -117,17 +122,17 @@ impl Stage {
             return Err(format!("{id} does not lead").into());
         }
         let deadline = deadline(cluster, id);
-        self.timer(id, deadline)?;
+        self.fire_timer(id, deadline)?;
         Ok(())
     }
 
-    pub fn time_out(&mut self, id: NodeId) -> Outcome {
+    pub fn fire_until_role_change(&mut self, id: NodeId) -> Outcome {
         for _ in 0..STEPS_MAX {
             let deadline = deadline(self.cluster()?, id);
             if deadline == Instant::FAR_FUTURE {
                 break;
             }
-            let events = self.timer(id, deadline)?;
+            let events = self.fire_timer(id, deadline)?;
             if events.iter().any(|event| matches!(event, Event::Role { .. })) {
                 return Ok(());
             }
@@ -136,31 +141,31 @@ impl Stage {
     }
 
     /// Fires the timer of a node at `deadline`, or now if that has passed.
-    fn timer(&mut self, id: NodeId, deadline: Instant) -> Result<Vec<Event>, Box<dyn Error>> {
+    fn fire_timer(&mut self, id: NodeId, deadline: Instant) -> Result<Vec<Event>, Box<dyn Error>> {
         let cluster = self.cluster()?;
         cluster.now = cluster.now.max(deadline);
         cluster.step(id, Input::Timer);
-        self.settle(id)
+        self.poll_until_idle(id)
     }
 
-    pub fn tell_of_an_end(&mut self, id: NodeId, ended: NodeId) -> Outcome {
+    pub fn notify_peer_gone(&mut self, id: NodeId, ended: NodeId) -> Outcome {
         self.cluster()?.step(id, Input::PeerGone(ended));
-        self.settle(id)?;
+        self.poll_until_idle(id)?;
         Ok(())
     }
 
-    pub fn busy(&mut self, id: NodeId) {
+    pub fn suspend_polling(&mut self, id: NodeId) {
         self.busy.insert(id);
     }
 
     pub fn poll(&mut self, id: NodeId) -> Outcome {
         self.busy.remove(&id);
-        self.settle(id)?;
+        self.poll_until_idle(id)?;
         Ok(())
     }
 
     /// Shows a line for each of these nodes, or for all.
-    pub fn show(
+    pub fn print_nodes(
         &mut self,
         ids: impl Iterator<Item = NodeId>,
         line: impl Fn(&Node) -> String,
@@ -175,13 +180,13 @@ impl Stage {
             None => Some(format!("{id} does not run")),
         };
         let lines: Vec<String> = ids.iter().filter_map(show).collect();
-        self.note(format_args!("{}", lines.join("\n")));
+        self.print(format_args!("{}", lines.join("\n")));
         Ok(())
     }
 
     /// Polls a node until it has nothing more to do, unless its driver is busy. Its disk and its
     /// state machine finish everything at once, unless they are stalled.
-    fn settle(&mut self, id: NodeId) -> Result<Vec<Event>, Box<dyn Error>> {
+    fn poll_until_idle(&mut self, id: NodeId) -> Result<Vec<Event>, Box<dyn Error>> {
         let mut events = Vec::new();
         for _ in 0..STEPS_MAX {
             if self.busy.contains(&id) {
@@ -199,14 +204,14 @@ impl Stage {
                 None => applied,
             };
             let wrote = effects.wrote;
-            events.extend(self.tell(id, effects)?);
+            events.extend(self.record_effects(id, effects)?);
             if !stalled {
                 self.finish_writes(id, 0, usize::MAX)?;
             }
             if let Some(index) = applied {
                 self.cluster()?.apply(id, index);
             }
-            let moved = self.move_chunks(id)?;
+            let moved = self.process_chunks(id)?;
             if (stalled || !wrote) && applied.is_none() && !moved {
                 return Ok(events);
             }
@@ -215,7 +220,11 @@ impl Stage {
     }
 
     /// Adds a node's actions to the transcript, and its messages to the network.
-    fn tell(&mut self, id: NodeId, effects: Effects) -> Result<Vec<Event>, Box<dyn Error>> {
+    fn record_effects(
+        &mut self,
+        id: NodeId,
+        effects: Effects,
+    ) -> Result<Vec<Event>, Box<dyn Error>> {
         let Effects {
             messages,
             restore,
@@ -232,40 +241,40 @@ impl Stage {
         } = effects;
         for event in &events {
             if transcript::shows(event) {
-                self.note(format_args!("{}", transcript::event(id, event)));
+                self.print(format_args!("{}", transcript::event(id, event)));
             }
         }
         if wrote {
             let queue = &self.cluster()?.members[&id].disk.queue;
             let write = queue.back().map_or_else(String::new, transcript::write);
             let verb = if self.stalled.contains(&id) { "hands over" } else { "writes" };
-            self.note(format_args!("{id} {verb} {write}"));
+            self.print(format_args!("{id} {verb} {write}"));
         }
         for envelope in messages {
             self.send(envelope);
         }
         if let Some(snapshot) = restore {
-            self.note(format_args!("{id} restores {}", snapshot.id()));
+            self.print(format_args!("{id} restores {}", snapshot.id()));
         }
         if !committed.is_empty() {
-            self.note(format_args!("{id} commits {}", transcript::entries(&committed)));
+            self.print(format_args!("{id} commits {}", transcript::entries(&committed)));
         }
         for outcome in &proposals {
-            self.note(format_args!("{id} {}", transcript::proposal(outcome)));
+            self.print(format_args!("{id} {}", transcript::proposal(outcome)));
         }
         for outcome in &changes {
-            self.note(format_args!("{id} {}", transcript::change(outcome)));
+            self.print(format_args!("{id} {}", transcript::change(outcome)));
         }
         for outcome in &reads {
-            self.note(format_args!("{id} {}", transcript::read(outcome)));
+            self.print(format_args!("{id} {}", transcript::read(outcome)));
         }
         if snapshot_due {
-            self.note(format_args!("{id} asks for a snapshot to be cut"));
+            self.print(format_args!("{id} asks for a snapshot to be cut"));
         }
         Ok(events)
     }
 
-    fn note(&mut self, line: std::fmt::Arguments<'_>) {
+    fn print(&mut self, line: std::fmt::Arguments<'_>) {
         let line = line.to_string();
         if !line.is_empty() {
             self.transcript.push_str(&line);

@@ -54,7 +54,7 @@ pub enum Step {
 }
 
 /// A node, its open outputs, and its durable state.
-pub struct Driven {
+pub struct TestNode {
     pub node: Node,
     config: Config,
     now: Instant,
@@ -68,7 +68,7 @@ pub struct Driven {
     output: Output,
 }
 
-impl Driven {
+impl TestNode {
     pub fn new(config: Config, restored: &Restored) -> Self {
         Self::start(config, Durable::of(restored), Instant::default())
     }
@@ -180,8 +180,8 @@ impl Driven {
     fn poll(&mut self) {
         let Self { node, writes, disk, handed_out, orders, coming, output, .. } = self;
         node.poll(output);
-        output.messages.iter().for_each(|envelope| check_promise(envelope, disk));
-        *handed_out = check_handed_out(*handed_out, output);
+        output.messages.iter().for_each(|envelope| check_durable_before_send(envelope, disk));
+        *handed_out = check_apply_order(*handed_out, output);
         writes.extend(output.write.take().map(|write| (write, false)));
         orders.append(&mut output.chunks);
         for incoming in output.incoming.drain(..) {
@@ -194,7 +194,7 @@ impl Driven {
 }
 
 /// The steps of an election that the node wins.
-pub fn election() -> Vec<Step> {
+pub fn election_steps() -> Vec<Step> {
     let granted = |kind, number| {
         let ballot = Ballot { kind, campaign: QuestionId { life: SEED, number } };
         Step::Timely(Envelope {
@@ -216,7 +216,7 @@ fn foreign_receipt() -> Receipt {
 }
 
 /// Checks that the promises in a message would survive a crash now.
-fn check_promise(envelope: &Envelope, disk: &Durable) {
+fn check_durable_before_send(envelope: &Envelope, disk: &Durable) {
     let HardState { term, voted_for } = disk.hard_state;
     let kept = match &envelope.message {
         Message::RequestVote { ballot, .. } if ballot.kind.binds() => {
@@ -235,7 +235,7 @@ fn check_promise(envelope: &Envelope, disk: &Durable) {
 
 /// Checks that the state machine gets each entry once and in order, with no gap that a snapshot
 /// does not fill.
-fn check_handed_out(mut last: LogIndex, output: &Output) -> LogIndex {
+fn check_apply_order(mut last: LogIndex, output: &Output) -> LogIndex {
     if let Some(snapshot) = &output.restore {
         assert!(snapshot.index() >= last, "{snapshot:?} takes the state back from {last}");
         last = snapshot.index();

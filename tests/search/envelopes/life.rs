@@ -2,11 +2,11 @@
 
 use raft_core::{Config, LogPosition, Promotion, Restored, RoleKind};
 
-use super::driven::{Driven, SEED, Step, election, n};
+use super::driven::{SEED, Step, TestNode, election_steps, n};
 
 /// The restored state of a node, its settings and its inputs.
 #[derive(Clone, Debug)]
-pub struct Life {
+pub struct Scenario {
     /// The state that its storage restores.
     pub restored: Restored,
     pub steps: Vec<Step>,
@@ -20,9 +20,9 @@ pub struct Life {
     pub promotes: bool,
 }
 
-impl Life {
+impl Scenario {
     /// Runs the life. Panics on any error.
-    pub fn live(self) {
+    pub fn run(self) {
         let Self { restored, steps, tight, leads, lease, promotes } = self;
         let mut config = Config::new(n(1), SEED);
         if tight {
@@ -40,9 +40,9 @@ impl Life {
         config.read_requests_confirm = !tight;
         config.promotion = if promotes { Promotion::WhenCaughtUp } else { Promotion::Manual };
         let leads = leads && restored.lost == LogPosition::ZERO;
-        let mut driven = Driven::new(config, &restored);
+        let mut driven = TestNode::new(config, &restored);
         if leads {
-            election().into_iter().for_each(|step| driven.step(step));
+            election_steps().into_iter().for_each(|step| driven.step(step));
             assert_eq!(driven.node.role().0, RoleKind::Leader);
         }
         for step in steps {

@@ -11,13 +11,13 @@ use raft_core::{
 };
 
 use super::driven::{SEED, Step, n};
-use super::life::Life;
+use super::life::Scenario;
 
 /// A whole life.
-pub fn life() -> impl Strategy<Value = Life> {
+pub fn any_scenario() -> impl Strategy<Value = Scenario> {
     let steps = proptest::collection::vec(step(), 1..30);
-    (restored(), steps, any::<(bool, bool, bool, bool)>()).prop_map(
-        |(restored, steps, (tight, leads, lease, promotes))| Life {
+    (any_restored_state(), steps, any::<(bool, bool, bool, bool)>()).prop_map(
+        |(restored, steps, (tight, leads, lease, promotes))| Scenario {
             restored,
             steps,
             tight,
@@ -28,7 +28,7 @@ pub fn life() -> impl Strategy<Value = Life> {
     )
 }
 
-fn number() -> impl Strategy<Value = u64> {
+fn any_number() -> impl Strategy<Value = u64> {
     prop_oneof![
         16 => 0..4u64,
         1 => select(vec![1 << 32, (1 << 32) + 1, 1 << 63, (1 << 63) + 1, u64::MAX - 1, u64::MAX]),
@@ -50,7 +50,7 @@ fn node_id() -> impl Strategy<Value = NodeId> {
 }
 
 fn position() -> impl Strategy<Value = LogPosition> {
-    let any = (number(), number());
+    let any = (any_number(), any_number());
     let any = any.prop_map(|(term, index)| LogPosition::new(Term(term), LogIndex(index)));
     prop_oneof![1 => Just(LogPosition::default()), 2 => any]
 }
@@ -67,8 +67,11 @@ fn payload() -> impl Strategy<Value = Payload> {
 
 /// Entries after `prev`, most of them valid.
 fn entries(prev: LogPosition) -> impl Strategy<Value = Vec<Entry>> {
-    let entry =
-        (payload(), 0..2u64, proptest::option::weighted(0.02, (number(), number(), number())));
+    let entry = (
+        payload(),
+        0..2u64,
+        proptest::option::weighted(0.02, (any_number(), any_number(), any_number())),
+    );
     proptest::collection::vec(entry, 0..4).prop_map(move |parts| {
         let mut last = prev;
         let entries = parts.into_iter().map(|(payload, rise, wrong)| {
@@ -86,7 +89,7 @@ fn entries(prev: LogPosition) -> impl Strategy<Value = Vec<Entry>> {
     })
 }
 
-fn target() -> impl Strategy<Value = Membership> {
+fn any_membership() -> impl Strategy<Value = Membership> {
     let list = || proptest::collection::vec(1..5u64, 0..4);
     (1..5u64, list(), list(), list()).prop_map(|(one, voters, outgoing, learners)| {
         let voters: Vec<_> = voters.into_iter().chain([one]).collect();
@@ -98,7 +101,7 @@ fn target() -> impl Strategy<Value = Membership> {
 }
 
 fn snapshot() -> impl Strategy<Value = Snapshot> {
-    (position(), target(), number(), number(), 0..3u128).prop_map(
+    (position(), any_membership(), any_number(), any_number(), 0..3u128).prop_map(
         |(position, membership, membership_index, length, digest)| Snapshot {
             base: LogBase {
                 position,
@@ -114,7 +117,7 @@ fn snapshot() -> impl Strategy<Value = Snapshot> {
 
 /// The snapshot that is offered most often, so that a chunk sometimes fits the one that is
 /// arriving.
-fn offered() -> Snapshot {
+fn common_snapshot() -> Snapshot {
     Snapshot {
         base: LogBase {
             position: LogPosition::new(Term(0), LogIndex(9)),
@@ -126,7 +129,7 @@ fn offered() -> Snapshot {
 }
 
 fn snapshots() -> impl Strategy<Value = Snapshot> {
-    prop_oneof![3 => Just(offered()), 1 => snapshot()]
+    prop_oneof![3 => Just(common_snapshot()), 1 => snapshot()]
 }
 
 fn chunk() -> impl Strategy<Value = Option<Bytes>> {
@@ -137,28 +140,28 @@ fn consistency() -> impl Strategy<Value = Consistency> {
     prop_oneof![
         Just(Consistency::Linearizable),
         Just(Consistency::Lease),
-        number().prop_map(|index| Consistency::AtLeast(LogIndex(index))),
+        any_number().prop_map(|index| Consistency::AtLeast(LogIndex(index))),
     ]
 }
 
 fn message() -> impl Strategy<Value = Message> {
     let question = || {
-        (prop_oneof![3 => Just(SEED), 1 => number()], 0..8u64)
+        (prop_oneof![3 => Just(SEED), 1 => any_number()], 0..8u64)
             .prop_map(|(life, number)| QuestionId { life, number })
     };
     let ballot = move || {
         let kind = select(vec![BallotKind::PreVote, BallotKind::Vote, BallotKind::Transfer]);
         (kind, question()).prop_map(|(kind, campaign)| Ballot { kind, campaign })
     };
-    let accepted = (number(), proptest::option::of(number()));
+    let accepted = (any_number(), proptest::option::of(any_number()));
     let accepted = accepted.prop_map(|(durable, received)| AppendOutcome::Accepted {
         durable: LogIndex(durable),
         received: LogIndex(received.unwrap_or(durable)),
     });
-    let refused = (number(), position())
+    let refused = (any_number(), position())
         .prop_map(|(prev, hint)| AppendOutcome::Refused { prev: LogIndex(prev), hint });
     let append = position().prop_flat_map(|prev| {
-        (entries(prev), number(), number()).prop_map(move |(entries, commit, round)| {
+        (entries(prev), any_number(), any_number()).prop_map(move |(entries, commit, round)| {
             Message::AppendEntries {
                 prev,
                 entries: entries.into(),
@@ -173,29 +176,29 @@ fn message() -> impl Strategy<Value = Message> {
         4 => (ballot(), prop::bool::weighted(0.8))
             .prop_map(|(ballot, granted)| Message::RequestVoteReply { ballot, granted }),
         6 => append,
-        4 => (number().prop_map(Round), prop_oneof![accepted, refused])
+        4 => (any_number().prop_map(Round), prop_oneof![accepted, refused])
             .prop_map(|(round, outcome)| Message::AppendEntriesReply { round, outcome }),
         1 => (question(), any::<bool>())
             .prop_map(|(ticket, lease)| Message::ReadIndex { ticket, lease }),
         2 => snapshots().prop_map(|snapshot| Message::InstallSnapshot { snapshot }),
-        1 => (snapshots(), number()).prop_map(|(snapshot, offset)| {
+        1 => (snapshots(), any_number()).prop_map(|(snapshot, offset)| {
             Message::SnapshotRequest { snapshot: snapshot.id(), offset }
         }),
-        1 => (snapshots(), number(), chunk()).prop_map(|(snapshot, offset, bytes)| {
+        1 => (snapshots(), any_number(), chunk()).prop_map(|(snapshot, offset, bytes)| {
             Message::SnapshotChunk { snapshot: snapshot.id(), offset, bytes }
         }),
         1 => Just(Message::TimeoutNow),
-        1 => (question(), proptest::option::of(number())).prop_map(|(ticket, index)| {
+        1 => (question(), proptest::option::of(any_number())).prop_map(|(ticket, index)| {
             Message::ReadIndexReply { ticket, index: index.map(LogIndex) }
         }),
     ]
 }
 
 fn envelope() -> impl Strategy<Value = Envelope> {
-    let group = prop_oneof![20 => Just(0), 1 => number()].prop_map(GroupId);
+    let group = prop_oneof![20 => Just(0), 1 => any_number()].prop_map(GroupId);
     let to = prop_oneof![20 => Just(n(1)), 1 => node_id()];
-    let incarnation = prop_oneof![20 => Just(0), 1 => number()].prop_map(Incarnation);
-    (group, node_id(), to, number(), incarnation, message()).prop_map(
+    let incarnation = prop_oneof![20 => Just(0), 1 => any_number()].prop_map(Incarnation);
+    (group, node_id(), to, any_number(), incarnation, message()).prop_map(
         |(group, from, to, term, incarnation, message)| Envelope {
             group,
             from,
@@ -212,22 +215,22 @@ pub fn step() -> impl Strategy<Value = Step> {
     prop_oneof![
         5 => envelope().prop_map(Step::Message),
         8 => envelope().prop_map(Step::Timely),
-        1 => number().prop_map(Step::Timer),
+        1 => any_number().prop_map(Step::Timer),
         3 => Just(Step::Deadline),
         1 => node_id().prop_map(Step::PeerGone),
-        1 => number().prop_map(Step::Applied),
+        1 => any_number().prop_map(Step::Applied),
         2 => proptest::collection::vec(0..100u8, 0..4).prop_map(Step::Propose),
         2 => consistency().prop_map(Step::Read),
-        1 => (target(), proptest::option::of(number()))
+        1 => (any_membership(), proptest::option::of(any_number()))
             .prop_map(|(target, expected)| Step::Change(target, expected)),
         1 => proptest::option::of(node_id()).prop_map(Step::Transfer),
         2 => Just(Step::Cut),
         1 => snapshots().prop_map(Step::ForeignCut),
         2 => proptest::option::of(0..4u8).prop_map(Step::ChunkRead),
-        1 => (snapshots(), number())
+        1 => (snapshots(), any_number())
             .prop_map(|(snapshot, offset)| Step::ForeignChunkRead(snapshot.id(), offset)),
         3 => (0..5u64).prop_map(Step::Held),
-        1 => (snapshots(), number())
+        1 => (snapshots(), any_number())
             .prop_map(|(snapshot, bytes)| Step::ForeignHeld(snapshot.id(), bytes)),
         4 => Just(Step::Poll),
         1 => Just(Step::Glance),
@@ -238,7 +241,7 @@ pub fn step() -> impl Strategy<Value = Step> {
 }
 
 /// A restored state: a base, and a log in which each term rises by 0 or 1.
-fn restored() -> impl Strategy<Value = Restored> {
+fn any_restored_state() -> impl Strategy<Value = Restored> {
     let base = select(vec![LogPosition::default(), LogPosition::new(Term(1), LogIndex(2))]);
     let rises = proptest::collection::vec(0..2u64, 0..5);
     (base, rises, 0..2u64, any::<bool>()).prop_map(|(position, rises, ahead, repaired)| {

@@ -9,7 +9,7 @@ use raft_core::{
 
 /// An event at one node.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub enum Act {
+pub enum Action {
     Deliver(Origin, Envelope),
     Ring(Alarm),
     /// The receipt of the write at this place arrives.
@@ -24,9 +24,9 @@ pub enum Act {
     Cut,
 }
 
-impl Act {
+impl Action {
     /// The event as a command for node `id`.
-    pub fn told(&self, id: NodeId) -> String {
+    pub fn to_script_command(&self, id: NodeId) -> String {
         let id = id.get();
         match self {
             Self::Deliver(_, envelope) => format!("> {envelope}"),
@@ -48,14 +48,14 @@ impl Act {
 
 /// The fate of a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Carried {
+pub enum Delivery {
     Delivered,
     /// It is delivered, and a copy stays in the network.
     Duplicated,
     Dropped,
 }
 
-impl fmt::Display for Carried {
+impl fmt::Display for Delivery {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Delivered => "",
@@ -67,7 +67,7 @@ impl fmt::Display for Carried {
 
 /// An answer of term 0 to no question. Its only effect is that the node then knows on which of its
 /// disks the sender runs.
-pub fn hello(from: NodeId, to: NodeId) -> Envelope {
+pub fn incarnation_announcement(from: NodeId, to: NodeId) -> Envelope {
     let outcome = AppendOutcome::Accepted { durable: LogIndex(0), received: LogIndex(0) };
     let message = Message::AppendEntriesReply { round: Round(0), outcome };
     let (group, incarnation) = (GroupId(0), Incarnation(0));
@@ -79,7 +79,7 @@ pub fn hello(from: NodeId, to: NodeId) -> Envelope {
 /// questions never return: a campaign that has ended, a leadership of a term, a read. But a
 /// candidate may still become the leader of its current term, and then answers to that leader
 /// matter.
-pub fn is_dead(envelope: &Envelope, role: RoleKind, term: Term) -> bool {
+pub fn is_obsolete(envelope: &Envelope, role: RoleKind, term: Term) -> bool {
     let past = envelope.term < term;
     let campaigns = matches!(role, RoleKind::PreCandidate | RoleKind::Candidate);
     let over = match &envelope.message {

@@ -55,12 +55,12 @@ impl Bounds {
         self
     }
 
-    pub const fn of(&self, cost: Cost) -> u8 {
+    pub const fn limit(&self, cost: Cost) -> u8 {
         self.counts[cost as usize]
     }
 
     /// Sets other bounds, as in `messages=4 proposal=2`.
-    pub fn set(&mut self, others: &str) -> Result<(), String> {
+    pub fn apply_overrides(&mut self, others: &str) -> Result<(), String> {
         for other in others.split_whitespace() {
             let (name, value) = other.split_once('=').ok_or("a bound is name=number")?;
             let value: u8 = value.parse().map_err(|_| format!("{value} is no number"))?;
@@ -78,15 +78,15 @@ impl Bounds {
 
 /// The number of events of each kind so far, four bits for each. It is a part of every state.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Spent(pub u64);
+pub struct EventCounts(pub u64);
 
-impl Spent {
-    pub const fn of(self, cost: Cost) -> u8 {
+impl EventCounts {
+    pub const fn count(self, cost: Cost) -> u8 {
         (self.0 >> (4 * cost as u32)) as u8 & 15
     }
 
     /// Counts one more event, if that is within bounds.
-    pub fn spend(self, cost: Cost, bounds: &Bounds) -> Option<Self> {
-        (self.of(cost) < bounds.of(cost)).then(|| Self(self.0 + (1 << (4 * cost as u32))))
+    pub fn try_increment(self, cost: Cost, bounds: &Bounds) -> Option<Self> {
+        (self.count(cost) < bounds.limit(cost)).then(|| Self(self.0 + (1 << (4 * cost as u32))))
     }
 }

@@ -2,9 +2,9 @@
 
 use raft_core::{Alarm, Config, DirectoryId, Membership, NodeId};
 
-use super::action::Act;
+use super::action::Action;
 use super::bounds::{Bounds, Cost};
-use super::effects::Sight;
+use super::effects::Coverage;
 use super::model::{Cluster, Model};
 use super::search::Prologue;
 
@@ -14,7 +14,7 @@ pub struct Configuration {
     pub cluster: Cluster,
     pub prologue: Prologue,
     /// The events that must happen in some state. Otherwise the configuration proves nothing.
-    pub sights: &'static [Sight],
+    pub sights: &'static [Coverage],
     /// The minimum number of states.
     pub states_min: usize,
 }
@@ -55,44 +55,44 @@ fn cluster(count: u64, slow: &[u64], bounds: Bounds) -> Cluster {
 }
 
 /// Node 1 leads term 1. All nodes have its first entry and know that it is committed.
-fn elected(model: &mut Model) -> Vec<u32> {
-    let row = model.start();
-    let row = model.act(&row, 0, &Act::Ring(Alarm::Election));
-    model.settle(&row, &[])
+fn setup_elected_leader(model: &mut Model) -> Vec<u32> {
+    let row = model.initial_state();
+    let row = model.force_action(&row, 0, &Action::Ring(Alarm::Election));
+    model.run_until_idle(&row, &[])
 }
 
 /// The same, with another committed entry that node 3 does not have. Node 1 has it in a snapshot,
 /// and its log begins after it.
-fn compacted(model: &mut Model) -> Vec<u32> {
-    let row = elected(model);
-    let row = model.act(&row, 0, &Act::Propose(b'z'));
-    let row = model.settle(&row, &[2]);
-    model.act(&row, 0, &Act::Cut)
+fn setup_compacted_log(model: &mut Model) -> Vec<u32> {
+    let row = setup_elected_leader(model);
+    let row = model.force_action(&row, 0, &Action::Propose(b'z'));
+    let row = model.run_until_idle(&row, &[2]);
+    model.force_action(&row, 0, &Action::Cut)
 }
 
 /// Node 1 has led term 1 and stepped down without a quorum, while a heartbeat to node 2 was in the
 /// network. It is a candidate in term 2, and the vote of node 2 is in the network, when the late
 /// heartbeat arrives.
-fn deposed(model: &mut Model) -> Vec<u32> {
-    let row = elected(model);
-    let row = model.act(&row, 0, &Act::Ring(Alarm::Heartbeat));
-    let row = model.act(&row, 0, &Act::Ring(Alarm::Quorum));
-    let row = model.act(&row, 0, &Act::Ring(Alarm::Election));
-    let row = model.lose(&row, "n1@1 → n3 AppendEntries");
-    let row = model.lose(&row, "n1@1 → n3 PreVote");
-    let row = model.carry(&row, "n1@1 → n2 PreVote");
-    let row = model.carry(&row, "n2@1 → n1 PreVoteReply");
-    let row = model.lose(&row, "n1@2 → n3 RequestVote");
-    let row = model.carry(&row, "n1@2 → n2 RequestVote");
-    model.carry(&row, "n1@1 → n2 AppendEntries")
+fn setup_deposed_leader(model: &mut Model) -> Vec<u32> {
+    let row = setup_elected_leader(model);
+    let row = model.force_action(&row, 0, &Action::Ring(Alarm::Heartbeat));
+    let row = model.force_action(&row, 0, &Action::Ring(Alarm::Quorum));
+    let row = model.force_action(&row, 0, &Action::Ring(Alarm::Election));
+    let row = model.drop_message(&row, "n1@1 → n3 AppendEntries");
+    let row = model.drop_message(&row, "n1@1 → n3 PreVote");
+    let row = model.force_delivery(&row, "n1@1 → n2 PreVote");
+    let row = model.force_delivery(&row, "n2@1 → n1 PreVoteReply");
+    let row = model.drop_message(&row, "n1@2 → n3 RequestVote");
+    let row = model.force_delivery(&row, "n1@2 → n2 RequestVote");
+    model.force_delivery(&row, "n1@1 → n2 AppendEntries")
 }
 
 /// Node 1 was alone, the others joined it, and it was removed. A new node will join under its
 /// number.
-fn returned(model: &mut Model) -> Vec<u32> {
-    let row = model.start();
-    let mut row = model.act(&row, 0, &Act::Ring(Alarm::Election));
-    row = model.settle(&row, &[]);
+fn setup_reused_node_id(model: &mut Model) -> Vec<u32> {
+    let row = model.initial_state();
+    let mut row = model.force_action(&row, 0, &Action::Ring(Alarm::Election));
+    row = model.run_until_idle(&row, &[]);
     let learning =
         |voters: &[u64], learner| members(voters).with_learner(id(learner)).expect("voters");
     for target in [
@@ -102,16 +102,16 @@ fn returned(model: &mut Model) -> Vec<u32> {
         members(&[1, 2, 3]),
         members(&[2, 3]),
     ] {
-        row = model.act(&row, 0, &Act::Change(target));
-        row = model.settle(&row, &[]);
+        row = model.force_action(&row, 0, &Action::Change(target));
+        row = model.run_until_idle(&row, &[]);
     }
-    row = model.act(&row, 1, &Act::Ring(Alarm::Election));
-    row = model.settle(&row, &[]);
+    row = model.force_action(&row, 1, &Action::Ring(Alarm::Election));
+    row = model.run_until_idle(&row, &[]);
     let mut config = model.cluster.nodes[0].clone();
     (config.directory, config.joined) = (NEW, true);
-    let row = model.replace(&row, 0, config, members(&[2, 3]));
+    let row = model.replace_node(&row, 0, config, members(&[2, 3]));
     let target = model.cluster.target.clone().expect("it is to join");
-    model.act(&row, 1, &Act::Change(target))
+    model.force_action(&row, 1, &Action::Change(target))
 }
 
 /// The directory of a node that joins under an old number.
@@ -119,30 +119,33 @@ const NEW: Option<DirectoryId> = DirectoryId::new(9);
 
 /// Node 3 was replaced by the node at place 3, which has then elected node 2 and committed an entry
 /// with it. Node 1 lacks that entry, and has restarted. The old node 3 has heard nothing of all this.
-fn replaced(model: &mut Model) -> Vec<u32> {
+fn setup_replaced_node(model: &mut Model) -> Vec<u32> {
     let directories = |places: [usize; 3]| {
         places
             .map(|at| &model.cluster.nodes[at])
             .map(|it| (it.id, it.directory.expect("it has one")))
     };
     let (before, after) = (directories([0, 1, 2]), directories([0, 1, 3]));
-    let row = model.start();
-    let row = model.act(&row, 0, &Act::Ring(Alarm::Election));
-    let row = model.settle(&row, &[3]);
-    let row =
-        model.act(&row, 0, &Act::Change(members(&[1, 2, 3]).named(Some(before[0].1), before)));
-    let row = model.settle(&row, &[3]);
-    let row = model.act(&row, 0, &Act::Change(members(&[1, 2])));
-    let mut row = model.settle(&row, &[2, 3]);
+    let row = model.initial_state();
+    let row = model.force_action(&row, 0, &Action::Ring(Alarm::Election));
+    let row = model.run_until_idle(&row, &[3]);
+    let row = model.force_action(
+        &row,
+        0,
+        &Action::Change(members(&[1, 2, 3]).named(Some(before[0].1), before)),
+    );
+    let row = model.run_until_idle(&row, &[3]);
+    let row = model.force_action(&row, 0, &Action::Change(members(&[1, 2])));
+    let mut row = model.run_until_idle(&row, &[2, 3]);
     let learning = members(&[1, 2]).with_learner(id(3)).expect("voters").named(None, after);
     for target in [learning, members(&[1, 2, 3])] {
-        row = model.act(&row, 0, &Act::Change(target));
-        row = model.settle(&row, &[2]);
+        row = model.force_action(&row, 0, &Action::Change(target));
+        row = model.run_until_idle(&row, &[2]);
     }
-    let row = model.act(&row, 0, &Act::Crash(0));
-    let row = model.act(&row, 1, &Act::Ring(Alarm::Election));
-    let row = model.settle(&row, &[0, 2]);
-    assert!(model.site_at(&row, 1).leads(), "the new node 3 votes");
+    let row = model.force_action(&row, 0, &Action::Crash(0));
+    let row = model.force_action(&row, 1, &Action::Ring(Alarm::Election));
+    let row = model.run_until_idle(&row, &[0, 2]);
+    assert!(model.site_at(&row, 1).is_leader(), "the new node 3 votes");
     row
 }
 
@@ -151,8 +154,8 @@ pub fn e1_elections(size: Size) -> Configuration {
     Configuration {
         name: "E1 elections, crashes that lose what is not synced",
         cluster: cluster(3, &[1, 2], bounds),
-        prologue: Model::start,
-        sights: &[Sight::Elected, Sight::WriteTorn, Sight::EntryLostInCrash],
+        prologue: Model::initial_state,
+        sights: &[Coverage::Elected, Coverage::WriteTorn, Coverage::EntryLostInCrash],
         states_min: 1_200_000,
     }
 }
@@ -166,17 +169,17 @@ pub fn e2_replication(size: Size) -> Configuration {
     Configuration {
         name: "E2 replication, messages dropped and duplicated, a torn write",
         cluster: cluster(3, &[1, 2], bounds),
-        prologue: elected,
+        prologue: setup_elected_leader,
         sights: &[
-            Sight::Elected,
-            Sight::EntryOverwritten,
-            Sight::WriteTorn,
-            Sight::EntryLostInCrash,
-            Sight::Superseded,
-            Sight::CommittedOldTerm,
-            Sight::VoteRefusedForLog,
-            Sight::TwoLeaders,
-            Sight::Duplicated,
+            Coverage::Elected,
+            Coverage::EntryOverwritten,
+            Coverage::WriteTorn,
+            Coverage::EntryLostInCrash,
+            Coverage::Superseded,
+            Coverage::CommittedOldTerm,
+            Coverage::VoteRefusedForLog,
+            Coverage::TwoLeaders,
+            Coverage::Duplicated,
         ],
         states_min: 1_800_000,
     }
@@ -192,12 +195,12 @@ pub fn e3_joint_change(size: Size) -> Configuration {
     Configuration {
         name: "E3 one member replaced by another, in two steps",
         cluster,
-        prologue: elected,
+        prologue: setup_elected_leader,
         sights: &[
-            Sight::ElectedInJoint,
-            Sight::JointCommitted,
-            Sight::ChangeCommitted,
-            Sight::EntryOverwritten,
+            Coverage::ElectedInJoint,
+            Coverage::JointCommitted,
+            Coverage::ChangeCommitted,
+            Coverage::EntryOverwritten,
         ],
         states_min: 220_000,
     }
@@ -215,8 +218,8 @@ pub fn e4_snapshot(size: Size) -> Configuration {
     Configuration {
         name: "E4 a snapshot against the log itself",
         cluster,
-        prologue: compacted,
-        sights: &[Sight::SnapshotInstalled, Sight::SnapshotPassedOver, Sight::WriteTorn],
+        prologue: setup_compacted_log,
+        sights: &[Coverage::SnapshotInstalled, Coverage::SnapshotPassedOver, Coverage::WriteTorn],
         states_min: 400_000,
     }
 }
@@ -230,12 +233,12 @@ pub fn e5_transfer(size: Size) -> Configuration {
     Configuration {
         name: "E5 pre-votes, check-quorum and transfer of leadership",
         cluster: cluster(3, &[], bounds),
-        prologue: elected,
+        prologue: setup_elected_leader,
         sights: &[
-            Sight::Elected,
-            Sight::ElectedByTransfer,
-            Sight::QuorumLost,
-            Sight::TransferGivenUp,
+            Coverage::Elected,
+            Coverage::ElectedByTransfer,
+            Coverage::QuorumLost,
+            Coverage::TransferGivenUp,
         ],
         states_min: 4_300_000,
     }
@@ -249,20 +252,20 @@ pub fn e6_reads(size: Size) -> Configuration {
     Configuration {
         name: "E6 reads, while the leader sleeps and is replaced",
         cluster: cluster(3, &[], bounds),
-        prologue: elected,
+        prologue: setup_elected_leader,
         sights: &[
-            Sight::Elected,
-            Sight::TwoLeaders,
-            Sight::ReadServed,
-            Sight::ReadServedToFollower,
-            Sight::ReadFailed,
+            Coverage::Elected,
+            Coverage::TwoLeaders,
+            Coverage::ReadServed,
+            Coverage::ReadServedToFollower,
+            Coverage::ReadFailed,
         ],
         states_min: 900_000,
     }
 }
 
 /// The same without a round for the reads of followers.
-pub fn e6_reads_that_confirm(size: Size) -> Configuration {
+pub fn e6_reads_confirmed_by_request(size: Size) -> Configuration {
     let mut reads = e6_reads(size);
     reads.cluster.nodes.iter_mut().for_each(|node| node.read_requests_confirm = true);
     Configuration {
@@ -272,7 +275,7 @@ pub fn e6_reads_that_confirm(size: Size) -> Configuration {
     }
 }
 
-pub fn e7_disk(size: Size) -> Configuration {
+pub fn e7_reordered_receipts(size: Size) -> Configuration {
     let bounds = Bounds::new(2, size.pick(2, 3))
         .with(Cost::Election, 1)
         .with(Cost::Proposal, size.pick(1, 2))
@@ -280,30 +283,35 @@ pub fn e7_disk(size: Size) -> Configuration {
     Configuration {
         name: "E7 receipts in any order, of a log that is overwritten meanwhile",
         cluster: cluster(3, &[1], bounds),
-        prologue: elected,
+        prologue: setup_elected_leader,
         sights: &[
-            Sight::Elected,
-            Sight::EntryOverwritten,
-            Sight::ReceiptOutOfOrder,
-            Sight::StaleReceipt,
-            Sight::TwoLeaders,
+            Coverage::Elected,
+            Coverage::EntryOverwritten,
+            Coverage::ReceiptOutOfOrder,
+            Coverage::StaleReceipt,
+            Coverage::TwoLeaders,
         ],
         states_min: 1_000_000,
     }
 }
 
-pub fn e8_again(size: Size) -> Configuration {
+pub fn e8_reelected_leader(size: Size) -> Configuration {
     let bounds = Bounds::new(3, size.pick(2, 4)).with(Cost::Election, 1).with(Cost::Read, 1);
     Configuration {
         name: "E8 a former leader leads again, while an answer to its former leadership is on its way",
         cluster: cluster(3, &[], bounds),
-        prologue: deposed,
-        sights: &[Sight::Elected, Sight::TwoLeaders, Sight::ReadServed, Sight::ReadFailed],
+        prologue: setup_deposed_leader,
+        sights: &[
+            Coverage::Elected,
+            Coverage::TwoLeaders,
+            Coverage::ReadServed,
+            Coverage::ReadFailed,
+        ],
         states_min: 270_000,
     }
 }
 
-pub fn e9_number_again(size: Size) -> Configuration {
+pub fn e9_node_id_reuse(size: Size) -> Configuration {
     let bounds = Bounds::new(3, size.pick(2, 3))
         .with(Cost::Election, 1)
         .with(Cost::Proposal, size.pick(0, 1))
@@ -317,13 +325,13 @@ pub fn e9_number_again(size: Size) -> Configuration {
     Configuration {
         name: "E9 a new node under the number of one that was alone once",
         cluster,
-        prologue: returned,
-        sights: &[Sight::Elected, Sight::QuorumLost],
+        prologue: setup_reused_node_id,
+        sights: &[Coverage::Elected, Coverage::QuorumLost],
         states_min: 1_000,
     }
 }
 
-pub fn e10_replaced_node_returns(size: Size) -> Configuration {
+pub fn e10_return_of_replaced_node_is_safe(size: Size) -> Configuration {
     let bounds = Bounds::new(3, size.pick(2, 3))
         .with(Cost::Election, size.pick(1, 2))
         .with(Cost::Proposal, 1)
@@ -336,8 +344,8 @@ pub fn e10_replaced_node_returns(size: Size) -> Configuration {
     Configuration {
         name: "E10 a replaced node returns, and gets the messages for its number",
         cluster,
-        prologue: replaced,
-        sights: &[Sight::Elected, Sight::ReadServed, Sight::ReadServedToFollower],
+        prologue: setup_replaced_node,
+        sights: &[Coverage::Elected, Coverage::ReadServed, Coverage::ReadServedToFollower],
         states_min: 10_000,
     }
 }

@@ -6,7 +6,7 @@ use raft_core::{
 };
 use raft_sim::storage::durable::Durable;
 
-use super::action::Act;
+use super::action::Action;
 use super::site::Site;
 
 /// The effects of one step of a node.
@@ -25,13 +25,13 @@ pub struct Effects {
     pub restarted: bool,
     pub torn: bool,
     pub events: Vec<Event>,
-    /// The kinds of events that happened, as bits of [`Sight`].
+    /// The kinds of events that happened, as bits of [`Coverage`].
     pub seen: u64,
 }
 
 /// Events that must happen somewhere in a configuration. Otherwise its invariants prove nothing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Sight {
+pub enum Coverage {
     Elected,
     ElectedByTransfer,
     ElectedInJoint,
@@ -58,14 +58,14 @@ pub enum Sight {
     Duplicated,
 }
 
-impl Sight {
+impl Coverage {
     pub const fn bit(self) -> u64 {
         1 << self as u32
     }
 }
 
 /// Checks that the promises in a message would survive a crash of its sender now.
-pub fn check_promises(envelope: &Envelope, disk: &Durable) -> Result<(), String> {
+pub fn check_durable_before_send(envelope: &Envelope, disk: &Durable) -> Result<(), String> {
     let voted = disk.hard_state.voted_for;
     let kept = envelope.term == disk.hard_state.term
         && match &envelope.message {
@@ -88,7 +88,7 @@ pub fn check_promises(envelope: &Envelope, disk: &Durable) -> Result<(), String>
 pub fn check_step(
     before: &Site,
     was: &Status,
-    act: &Act,
+    act: &Action,
     after: &Site,
     is: &Status,
     effects: &mut Effects,
@@ -96,18 +96,18 @@ pub fn check_step(
     let id = was.id;
     check_disk(before, after, is)?;
     check_reads(effects, id)?;
-    let crashed = matches!(act, Act::Crash(_));
+    let crashed = matches!(act, Action::Crash(_));
     if !crashed {
         if is.term < was.term || is.commit < was.commit {
             return Err(format!("{id}: the term or the commit index fell"));
         }
         check_append_only(before, was, after, is)?;
-        note_committed(was, after, is, effects);
+        record_committed(was, after, is, effects);
     }
     if is.role == RoleKind::Leader && (was.role != RoleKind::Leader || was.term != is.term) {
         effects.elected = Some(is.term);
     }
-    note_sights(before, was, act, after, is, effects);
+    record_coverage(before, was, act, after, is, effects);
     Ok(())
 }
 
@@ -157,7 +157,7 @@ fn check_append_only(before: &Site, was: &Status, after: &Site, is: &Status) -> 
     Ok(())
 }
 
-fn note_committed(was: &Status, after: &Site, is: &Status, effects: &mut Effects) {
+fn record_committed(was: &Status, after: &Site, is: &Status, effects: &mut Effects) {
     let new = (was.commit.0 + 1..=is.commit.0).map(LogIndex);
     effects.committed.extend(new.filter_map(|index| after.node.entry(index).cloned()));
     let leads = [was, is].map(|status| status.role == RoleKind::Leader);
@@ -170,69 +170,68 @@ fn note_committed(was: &Status, after: &Site, is: &Status, effects: &mut Effects
     };
 }
 
-fn note_sights(
+fn record_coverage(
     before: &Site,
     was: &Status,
-    act: &Act,
+    act: &Action,
     after: &Site,
     is: &Status,
     effects: &mut Effects,
 ) {
     let mut seen = 0;
-    let mut note = |sight: Sight, happened: bool| {
+    let mut note = |sight: Coverage, happened: bool| {
         seen |= if happened { sight.bit() } else { 0 };
     };
     let crashed = effects.restarted;
     let lost = before.entries(was).filter(|it| it.index > is.base.index);
     let lost = lost.into_iter().any(|it| after.node.entry(it.index) != Some(it));
     let transfer = match act {
-        Act::Deliver(_, Envelope { message: Message::RequestVoteReply { ballot, .. }, .. }) => {
+        Action::Deliver(_, Envelope { message: Message::RequestVoteReply { ballot, .. }, .. }) => {
             ballot.kind == BallotKind::Transfer
         }
         _ => false,
     };
-    note(Sight::Elected, effects.elected.is_some());
-    note(Sight::ElectedByTransfer, effects.elected.is_some() && transfer);
-    note(Sight::ElectedInJoint, effects.elected.is_some() && is.membership.is_joint());
-    note(Sight::EntryLostInCrash, crashed && lost);
-    note(Sight::EntryOverwritten, !crashed && lost);
-    note(Sight::WriteTorn, effects.torn);
+    note(Coverage::Elected, effects.elected.is_some());
+    note(Coverage::ElectedByTransfer, effects.elected.is_some() && transfer);
+    note(Coverage::ElectedInJoint, effects.elected.is_some() && is.membership.is_joint());
+    note(Coverage::EntryLostInCrash, crashed && lost);
+    note(Coverage::EntryOverwritten, !crashed && lost);
+    note(Coverage::WriteTorn, effects.torn);
     let leads = effects.committed_by.as_ref().map(|(term, _)| *term);
     let old = |entry: &Entry| leads.is_some_and(|term| entry.term < term);
-    note(Sight::CommittedOldTerm, effects.committed.iter().any(old));
+    note(Coverage::CommittedOldTerm, effects.committed.iter().any(old));
     let joint = |entry: &Entry| matches!(&entry.payload, Payload::Membership(it) if it.is_joint());
-    note(Sight::JointCommitted, effects.committed.iter().any(joint));
+    note(Coverage::JointCommitted, effects.committed.iter().any(joint));
     let change = |entry: &Entry| matches!(&entry.payload, Payload::Membership(_));
     let last = effects.committed.iter().rfind(|entry| change(entry));
-    note(Sight::ChangeCommitted, last.is_some_and(|entry| !joint(entry)));
-    note(Sight::Superseded, effects.fates.iter().any(|(_, _, fate)| *fate == Fate::Superseded));
-    if let Act::Written(place) = act {
-        note(Sight::ReceiptOutOfOrder, *place > 0);
-        note(Sight::StaleReceipt, before.is_overwritten(*place));
+    note(Coverage::ChangeCommitted, last.is_some_and(|entry| !joint(entry)));
+    note(Coverage::Superseded, effects.fates.iter().any(|(_, _, fate)| *fate == Fate::Superseded));
+    if let Action::Written(place) = act {
+        note(Coverage::ReceiptOutOfOrder, *place > 0);
+        note(Coverage::StaleReceipt, before.is_overwritten(*place));
     }
     let here = |it: &ReadOutcome| it.index.is_ok();
-    note(Sight::ReadServed, effects.reads.iter().any(here));
-    note(Sight::ReadServedToFollower, !after.leads() && effects.reads.iter().any(here));
-    note(Sight::ReadFailed, effects.reads.iter().any(|it| it.index.is_err()));
+    note(Coverage::ReadServed, effects.reads.iter().any(here));
+    note(Coverage::ReadServedToFollower, !after.is_leader() && effects.reads.iter().any(here));
+    note(Coverage::ReadFailed, effects.reads.iter().any(|it| it.index.is_err()));
     for event in &effects.events {
         match event {
-            Event::SnapshotInstalled { .. } => note(Sight::SnapshotInstalled, true),
+            Event::SnapshotInstalled { .. } => note(Coverage::SnapshotInstalled, true),
             Event::VoteRefused { why: raft_core::VoteRefusal::LogBehind { .. }, .. } => {
-                note(Sight::VoteRefusedForLog, true);
+                note(Coverage::VoteRefusedForLog, true);
             }
-            Event::QuorumLost { .. } => note(Sight::QuorumLost, true),
-            Event::DiskHangs { .. } => note(Sight::DiskHangs, true),
-            Event::TransferFailed { .. } => note(Sight::TransferGivenUp, true),
-            Event::AppendRefused { .. } => note(Sight::AppendRefused, true),
+            Event::QuorumLost { .. } => note(Coverage::QuorumLost, true),
+            Event::DiskHangs { .. } => note(Coverage::DiskHangs, true),
+            Event::TransferFailed { .. } => note(Coverage::TransferGivenUp, true),
+            Event::AppendRefused { .. } => note(Coverage::AppendRefused, true),
             _ => {}
         }
     }
-    let offered =
-        matches!(act, Act::Deliver(_, it) if matches!(it.message, Message::InstallSnapshot { .. }));
+    let offered = matches!(act, Action::Deliver(_, it) if matches!(it.message, Message::InstallSnapshot { .. }));
     let has_it = effects.sends.iter().any(|it| {
         let Message::AppendEntriesReply { outcome, .. } = &it.message else { return false };
         matches!(outcome, AppendOutcome::Accepted { .. })
     });
-    note(Sight::SnapshotPassedOver, offered && has_it && is.base == was.base);
+    note(Coverage::SnapshotPassedOver, offered && has_it && is.base == was.base);
     effects.seen |= seen;
 }

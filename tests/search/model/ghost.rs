@@ -20,16 +20,16 @@ pub struct Ghost {
 }
 
 impl Ghost {
-    fn last(&self) -> LogIndex {
+    fn commit_index(&self) -> LogIndex {
         LogIndex(self.committed.len() as u64)
     }
 
-    fn at(&self, index: LogIndex) -> Option<&(Entry, Term)> {
+    fn committed_at(&self, index: LogIndex) -> Option<&(Entry, Term)> {
         self.committed.get(usize::try_from(index.0.checked_sub(1)?).ok()?)
     }
 
     /// Whether a step with these effects leaves the history unchanged.
-    pub fn ignores(effects: &Effects) -> bool {
+    pub fn is_unaffected_by(effects: &Effects) -> bool {
         effects.elected.is_none()
             && effects.committed.is_empty()
             && effects.read_begun.is_none()
@@ -39,23 +39,28 @@ impl Ghost {
     }
 
     /// The history after a step of node `id` that has resulted in `sites`.
-    pub fn after(&self, id: NodeId, effects: &Effects, sites: &[&Site]) -> Result<Self, String> {
+    pub fn after_step(
+        &self,
+        id: NodeId,
+        effects: &Effects,
+        sites: &[&Site],
+    ) -> Result<Self, String> {
         let mut ghost = self.clone();
         if effects.restarted {
             ghost.reads.retain(|(at, _, _)| *at != id);
         }
         if let Some(read) = effects.read_begun {
-            ghost.reads.push((id, read, self.last()));
+            ghost.reads.push((id, read, self.commit_index()));
             ghost.reads.sort_unstable();
         }
-        ghost.elect(id, effects)?;
-        ghost.commit(id, effects, sites)?;
-        ghost.answer_reads(id, effects)?;
-        ghost.note_fates(id, effects)?;
+        ghost.record_election(id, effects)?;
+        ghost.record_commits(id, effects, sites)?;
+        ghost.check_reads(id, effects)?;
+        ghost.record_outcomes(id, effects)?;
         Ok(ghost)
     }
 
-    fn elect(&mut self, id: NodeId, effects: &Effects) -> Result<(), String> {
+    fn record_election(&mut self, id: NodeId, effects: &Effects) -> Result<(), String> {
         let Some(term) = effects.elected else { return Ok(()) };
         match self.leaders.iter().find(|(led, _)| *led == term) {
             Some((_, other)) => Err(format!("Election Safety: {other} and {id} lead term {term}")),
@@ -67,9 +72,14 @@ impl Ghost {
         }
     }
 
-    fn commit(&mut self, id: NodeId, effects: &Effects, sites: &[&Site]) -> Result<(), String> {
+    fn record_commits(
+        &mut self,
+        id: NodeId,
+        effects: &Effects,
+        sites: &[&Site],
+    ) -> Result<(), String> {
         for entry in &effects.committed {
-            if let Some((chosen, _)) = self.at(entry.index) {
+            if let Some((chosen, _)) = self.committed_at(entry.index) {
                 if chosen != entry {
                     return Err(format!(
                         "State Machine Safety: {id} commits {entry}, not {chosen}"
@@ -80,10 +90,11 @@ impl Ghost {
             let Some((term, members)) = &effects.committed_by else {
                 return Err(format!("{id} commits {entry}, which no leader has"));
             };
-            if entry.index != self.last().next() {
+            if entry.index != self.commit_index().next() {
                 return Err(format!("{id} commits {entry} behind a gap"));
             }
-            if !members.iter().any(|members| on_disks(members, entry.position(), sites)) {
+            if !members.iter().any(|members| is_durable_on_quorum(members, entry.position(), sites))
+            {
                 return Err(format!(
                     "{id} commits {entry} without a durable majority of {}",
                     members[0]
@@ -97,7 +108,7 @@ impl Ghost {
         Ok(())
     }
 
-    fn answer_reads(&mut self, id: NodeId, effects: &Effects) -> Result<(), String> {
+    fn check_reads(&mut self, id: NodeId, effects: &Effects) -> Result<(), String> {
         for outcome in &effects.reads {
             let waits = |read: &(NodeId, ReadId, LogIndex)| read.0 == id && read.1 == outcome.id;
             let Some(place) = self.reads.iter().position(waits) else {
@@ -113,11 +124,12 @@ impl Ghost {
         Ok(())
     }
 
-    fn note_fates(&mut self, id: NodeId, effects: &Effects) -> Result<(), String> {
+    fn record_outcomes(&mut self, id: NodeId, effects: &Effects) -> Result<(), String> {
         for &(first, last, fate) in &effects.fates {
             for index in (first.index.0..=last.index.0).map(LogIndex) {
                 let position = LogPosition::new(first.term, index);
-                let chosen = self.at(index).is_some_and(|(entry, _)| entry.position() == position);
+                let chosen =
+                    self.committed_at(index).is_some_and(|(entry, _)| entry.position() == position);
                 match fate {
                     Fate::Committed if !chosen => {
                         return Err(format!("{id} calls {position} committed"));
@@ -137,7 +149,7 @@ impl Ghost {
     /// Checks the invariants between a node and the history.
     pub fn check(&self, site: &Site) -> Result<(), String> {
         let (status, id) = (site.node.status(), site.id());
-        if status.commit > self.last() {
+        if status.commit > self.commit_index() {
             return Err(format!("{id} takes {} to be committed, which is not", status.commit));
         }
         for (entry, term) in &self.committed {
@@ -147,7 +159,7 @@ impl Ghost {
             if index <= status.commit && !agrees {
                 return Err(format!("State Machine Safety: {id} does not have {entry}"));
             }
-            if site.leads() && *term < status.term && !agrees {
+            if site.is_leader() && *term < status.term && !agrees {
                 return Err(format!(
                     "Leader Completeness: {id} leads {} without {entry}",
                     status.term
@@ -158,7 +170,7 @@ impl Ghost {
     }
 }
 
-fn on_disks(members: &Membership, position: LogPosition, sites: &[&Site]) -> bool {
+fn is_durable_on_quorum(members: &Membership, position: LogPosition, sites: &[&Site]) -> bool {
     let holds = |site: &Site| site.is_member_of(members) && site.disk.holds(position);
     members.is_quorum(|id| sites.iter().any(|site| site.id() == id && holds(site)))
 }
@@ -166,8 +178,8 @@ fn on_disks(members: &Membership, position: LogPosition, sites: &[&Site]) -> boo
 /// Checks the invariants between two nodes.
 pub fn check_pair(a: &Site, b: &Site) -> Result<(), String> {
     check_log_matching(a, b)?;
-    check_match(a, b)?;
-    check_match(b, a)
+    check_match_index(a, b)?;
+    check_match_index(b, a)
 }
 
 /// Log Matching: if two logs have an entry with the same index and term, they are equal up to there
@@ -190,7 +202,7 @@ fn check_log_matching(a: &Site, b: &Site) -> Result<(), String> {
 
 /// The match index of a peer must not exceed the log on the peer's disk. Once the peer knows a
 /// newer term, its log may change, and the old leader's match index no longer counts.
-fn check_match(leader: &Site, peer: &Site) -> Result<(), String> {
+fn check_match_index(leader: &Site, peer: &Site) -> Result<(), String> {
     let status = leader.node.status();
     let is_its =
         |it: &&raft_core::PeerStatus| it.id == peer.id() && peer.is_member_of(&status.membership);

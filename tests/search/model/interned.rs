@@ -6,9 +6,9 @@ use std::hash::{BuildHasherDefault, Hash, Hasher};
 
 /// A hasher for keys that are numbers.
 #[derive(Clone, Copy, Default)]
-pub struct Mix(u64);
+pub struct IntHasher(u64);
 
-impl Hasher for Mix {
+impl Hasher for IntHasher {
     fn finish(&self) -> u64 {
         self.0
     }
@@ -31,11 +31,11 @@ impl Hasher for Mix {
     }
 }
 
-pub type Quick = BuildHasherDefault<Mix>;
+pub type FastHash = BuildHasherDefault<IntHasher>;
 
 /// A set of values, each with its number.
 pub struct Interned<K, V> {
-    numbers: HashMap<K, u32, Quick>,
+    numbers: HashMap<K, u32, FastHash>,
     pub values: Vec<V>,
 }
 
@@ -45,7 +45,7 @@ impl<K: Eq + Hash, V> Interned<K, V> {
     }
 
     /// Returns the number of the value with this key, and whether it is new.
-    pub fn number(&mut self, key: K, value: impl FnOnce() -> V) -> (u32, bool) {
+    pub fn intern(&mut self, key: K, value: impl FnOnce() -> V) -> (u32, bool) {
         let next = u32::try_from(self.values.len()).expect("fewer than four billion parts");
         let number = *self.numbers.entry(key).or_insert(next);
         if number == next {

@@ -9,11 +9,11 @@ use std::rc::Rc;
 
 use raft_core::{Config, Envelope, Membership, Origin, RoleKind, Term};
 
-use super::action::{Act, Carried, is_dead};
-use super::bounds::{Bounds, Cost, Spent};
-use super::effects::{Effects, Sight};
+use super::action::{Action, Delivery, is_obsolete};
+use super::bounds::{Bounds, Cost, EventCounts};
+use super::effects::{Coverage, Effects};
 use super::ghost::{Ghost, check_pair};
-use super::interned::{Interned, Quick};
+use super::interned::{FastHash, Interned};
 use super::rows::{Row, Rows};
 use super::site::Site;
 
@@ -41,29 +41,29 @@ pub(super) struct Outcome {
 }
 
 /// An event that can happen to a site without a message.
-pub(super) struct Item {
-    pub(super) act: Act,
+pub(super) struct LocalEvent {
+    pub(super) act: Action,
     pub(super) cost: Option<Cost>,
     pub(super) outcome: u32,
 }
 
 /// A message, and the place of its receiver.
 #[derive(Clone, PartialEq, Eq, Hash)]
-pub(super) struct Mail {
+pub(super) struct RoutedMessage {
     origin: Origin,
     envelope: Envelope,
     pub(super) to: usize,
 }
 
-impl Mail {
-    fn delivery(&self) -> Act {
-        Act::Deliver(self.origin, self.envelope.clone())
+impl RoutedMessage {
+    fn to_action(&self) -> Action {
+        Action::Deliver(self.origin, self.envelope.clone())
     }
 }
 
 /// Often used properties of a site.
 #[derive(Clone, Copy)]
-struct Glance {
+struct SiteSummary {
     role: RoleKind,
     term: Term,
     /// The term in the hard state on its disk.
@@ -74,7 +74,7 @@ struct Glance {
 #[derive(Clone, Copy, Debug)]
 pub enum Move {
     /// A message, given by its number.
-    Mail { carried: Carried, mail: u32 },
+    Mail { carried: Delivery, mail: u32 },
     /// An event at the node at this place, given by its place on the menu of the site.
     Item { node: u8, item: u16 },
 }
@@ -83,14 +83,14 @@ pub enum Move {
 pub struct Model {
     pub cluster: Cluster,
     pub(super) sites: Interned<u128, Site>,
-    glances: Vec<Glance>,
-    pub(super) menus: Vec<Option<Rc<[Item]>>>,
-    pub(super) mails: Interned<Mail, Mail>,
+    glances: Vec<SiteSummary>,
+    pub(super) menus: Vec<Option<Rc<[LocalEvent]>>>,
+    pub(super) mails: Interned<RoutedMessage, RoutedMessage>,
     ghosts: Interned<Ghost, Ghost>,
     pub(super) outcomes: Vec<Result<Outcome, String>>,
-    deliveries: HashMap<(u32, u32), u32, Quick>,
-    checked: HashSet<(u32, u32), Quick>,
-    /// The kinds of events that were seen, as bits of `Sight`.
+    deliveries: HashMap<(u32, u32), u32, FastHash>,
+    checked: HashSet<(u32, u32), FastHash>,
+    /// The kinds of events that were seen, as bits of `Coverage`.
     pub seen: u64,
     scratch: Vec<u32>,
     /// Sites that were equated with the site of this number, as many as wanted.
@@ -117,30 +117,30 @@ impl Model {
         }
     }
 
-    pub fn size(&self) -> usize {
+    pub fn node_count(&self) -> usize {
         self.cluster.nodes.len()
     }
 
     /// The numbers of sites, messages and steps of single nodes.
-    pub fn parts(&self) -> [usize; 3] {
+    pub fn table_sizes(&self) -> [usize; 3] {
         [self.sites.values.len(), self.mails.values.len(), self.outcomes.len()]
     }
 
     /// All nodes before their first start.
-    pub fn start(&mut self) -> Vec<u32> {
+    pub fn initial_state(&mut self) -> Vec<u32> {
         let cluster = self.cluster.clone();
         let mut row = Vec::new();
         for (config, slow) in cluster.nodes.into_iter().zip(cluster.slow) {
             let site = Site::new(config, cluster.members.clone(), !slow);
-            row.push(self.site(site));
+            row.push(self.intern_site(site));
         }
-        row.push(self.ghosts.number(Ghost::default(), Ghost::default).0);
+        row.push(self.ghosts.intern(Ghost::default(), Ghost::default).0);
         row.extend([0, 0]);
         row
     }
 
     /// Removes the node at this place for good, and starts another one under its number.
-    pub fn replace(
+    pub fn replace_node(
         &mut self,
         row: &Row,
         node: usize,
@@ -148,15 +148,15 @@ impl Model {
         told: Membership,
     ) -> Vec<u32> {
         let mut row = row.to_vec();
-        row[node] = self.site(Site::new(config, told, true));
+        row[node] = self.intern_site(Site::new(config, told, true));
         row
     }
 
-    fn site(&mut self, site: Site) -> u32 {
+    fn intern_site(&mut self, site: Site) -> u32 {
         let (role, term) = site.node.role();
-        let glance = Glance { role, term, disk_term: site.disk.hard_state.term };
+        let glance = SiteSummary { role, term, disk_term: site.disk.hard_state.term };
         let twin = (self.twins.len() < self.twins_wanted).then(|| site.clone());
-        let (number, new) = self.sites.number(site.fingerprint(), || site);
+        let (number, new) = self.sites.intern(site.fingerprint(), || site);
         self.twins.extend(twin.filter(|_| !new).map(|twin| (number, twin)));
         if new {
             self.glances.push(glance);
@@ -170,10 +170,10 @@ impl Model {
     }
 
     /// A copy of the message for each node with the receiver's number.
-    fn mail(&mut self, origin: Origin, envelope: &Envelope) -> Vec<u32> {
+    fn intern_message(&mut self, origin: Origin, envelope: &Envelope) -> Vec<u32> {
         let nodes = self.cluster.nodes.iter().enumerate().filter(|(_, it)| it.id == envelope.to);
-        let copies = nodes.map(|(to, _)| Mail { origin, envelope: envelope.clone(), to });
-        copies.map(|mail| self.mails.number(mail.clone(), || mail).0).collect()
+        let copies = nodes.map(|(to, _)| RoutedMessage { origin, envelope: envelope.clone(), to });
+        copies.map(|mail| self.mails.intern(mail.clone(), || mail).0).collect()
     }
 
     pub fn envelope(&self, mail: u32) -> &Envelope {
@@ -181,40 +181,42 @@ impl Model {
     }
 
     /// Computes the effect of an event on a site. A panic counts as a broken invariant.
-    pub(super) fn compute(&mut self, site: u32, act: &Act) -> u32 {
+    pub(super) fn compute_outcome(&mut self, site: u32, act: &Action) -> u32 {
         let before = &self.sites.values[site as usize];
-        let result = catch_unwind(AssertUnwindSafe(|| before.after(act)));
+        let result = catch_unwind(AssertUnwindSafe(|| before.after_action(act)));
         let outcome = match result {
             Ok(Ok((after, mut effects))) => {
                 let sends = std::mem::take(&mut effects.sends);
                 let origin = Some(after.node.origin()).filter(|_| self.cluster.tells_origin);
-                let sends =
-                    sends.iter().flat_map(|it| self.mail(origin.unwrap_or_default(), it)).collect();
-                let (site, seen) = (self.site(after), effects.seen);
-                let matters = !Ghost::ignores(&effects);
+                let sends = sends
+                    .iter()
+                    .flat_map(|it| self.intern_message(origin.unwrap_or_default(), it))
+                    .collect();
+                let (site, seen) = (self.intern_site(after), effects.seen);
+                let matters = !Ghost::is_unaffected_by(&effects);
                 effects.events.clear();
                 let effects = matters.then(|| Box::new(effects));
                 Ok(Outcome { site, sends, effects, seen })
             }
             Ok(Err(broken)) => Err(broken),
-            Err(panic) => Err(told(&*panic)),
+            Err(panic) => Err(panic_message(&*panic)),
         };
         self.outcomes.push(outcome);
         u32::try_from(self.outcomes.len() - 1).expect("fewer than four billion steps")
     }
 
-    pub(super) fn delivery(&mut self, site: u32, mail: u32) -> u32 {
+    pub(super) fn delivery_outcome(&mut self, site: u32, mail: u32) -> u32 {
         if let Some(&outcome) = self.deliveries.get(&(site, mail)) {
             return outcome;
         }
-        let act = self.mails.values[mail as usize].delivery();
-        let outcome = self.compute(site, &act);
+        let act = self.mails.values[mail as usize].to_action();
+        let outcome = self.compute_outcome(site, &act);
         self.deliveries.insert((site, mail), outcome);
         outcome
     }
 
     /// Whether this step has no effect at all.
-    pub(super) fn is_idle(&self, site: u32, outcome: u32) -> bool {
+    pub(super) fn is_no_op(&self, site: u32, outcome: u32) -> bool {
         match &self.outcomes[outcome as usize] {
             Ok(it) => it.site == site && it.sends.is_empty() && it.effects.is_none(),
             Err(_) => false,
@@ -229,88 +231,88 @@ impl Model {
         rows: &mut Rows,
         moves: &mut Vec<Move>,
     ) -> Result<(), (Move, String)> {
-        let size = self.size();
-        let spent = self.spent(row);
+        let size = self.node_count();
+        let spent = self.event_counts(row);
         for place in size + 3..row.len() {
             let mail = row[place];
             if place > size + 3 && row[place - 1] == mail {
                 continue; // This is a copy of the last message.
             }
             let node = self.mails.values[mail as usize].to;
-            let dropped = Move::Mail { carried: Carried::Dropped, mail };
+            let dropped = Move::Mail { carried: Delivery::Dropped, mail };
             self.scratch.clear();
             self.scratch.extend_from_slice(row);
             self.scratch.remove(place);
             rows.push(&self.scratch);
             moves.push(dropped);
-            let outcome = self.delivery(row[node], mail);
-            if self.is_idle(row[node], outcome) {
+            let outcome = self.delivery_outcome(row[node], mail);
+            if self.is_no_op(row[node], outcome) {
                 continue;
             }
-            let by = Move::Mail { carried: Carried::Delivered, mail };
-            self.follow(row, node, outcome, Some(place), spent, by, rows, moves)?;
-            if let Some(spent) = spent.spend(Cost::Duplicate, &self.cluster.bounds) {
-                let by = Move::Mail { carried: Carried::Duplicated, mail };
+            let by = Move::Mail { carried: Delivery::Delivered, mail };
+            self.push_successors(row, node, outcome, Some(place), spent, by, rows, moves)?;
+            if let Some(spent) = spent.try_increment(Cost::Duplicate, &self.cluster.bounds) {
+                let by = Move::Mail { carried: Delivery::Duplicated, mail };
                 let before = rows.count;
-                self.follow(row, node, outcome, None, spent, by, rows, moves)?;
+                self.push_successors(row, node, outcome, None, spent, by, rows, moves)?;
                 // The message may answer a question that this step has ended.
                 if rows.count > before && self.scratch[size + 3..].contains(&mail) {
-                    self.seen |= Sight::Duplicated.bit();
+                    self.seen |= Coverage::Duplicated.bit();
                 }
             }
         }
         for node in 0..size {
-            self.expand_items(row, node, spent, rows, moves)?;
+            self.expand_local_events(row, node, spent, rows, moves)?;
         }
         Ok(())
     }
 
-    fn expand_items(
+    fn expand_local_events(
         &mut self,
         row: &Row,
         node: usize,
-        spent: Spent,
+        spent: EventCounts,
         rows: &mut Rows,
         moves: &mut Vec<Move>,
     ) -> Result<(), (Move, String)> {
-        for (place, item) in self.menu(row[node]).iter().enumerate() {
+        for (place, item) in self.local_events(row[node]).iter().enumerate() {
             let bounds = &self.cluster.bounds;
-            let after = item.cost.map_or(Some(spent), |cost| spent.spend(cost, bounds));
+            let after = item.cost.map_or(Some(spent), |cost| spent.try_increment(cost, bounds));
             let Some(after) = after else { continue };
             // Commands are proposed in a fixed order, because their content does not matter.
-            if let Act::Propose(command) = item.act
-                && command != b'a' + spent.of(Cost::Proposal)
+            if let Action::Propose(command) = item.act
+                && command != b'a' + spent.count(Cost::Proposal)
             {
                 continue;
             }
             let (node8, item16) = (node as u8, u16::try_from(place).expect("a short menu"));
             let by = Move::Item { node: node8, item: item16 };
-            self.follow(row, node, item.outcome, None, after, by, rows, moves)?;
+            self.push_successors(row, node, item.outcome, None, after, by, rows, moves)?;
         }
         Ok(())
     }
 
-    pub(super) fn spent(&self, row: &Row) -> Spent {
-        let size = self.size();
-        Spent(u64::from(row[size + 1]) | u64::from(row[size + 2]) << 32)
+    pub(super) fn event_counts(&self, row: &Row) -> EventCounts {
+        let size = self.node_count();
+        EventCounts(u64::from(row[size + 1]) | u64::from(row[size + 2]) << 32)
     }
 
     /// Adds the states after a step of one node, if they are within bounds. The message at `place`
     /// is removed. If there is no room for all messages of the step, some are lost at once, and
     /// every choice gives a state.
     #[expect(clippy::too_many_arguments, reason = "the parts of a step, from one caller's loop")]
-    pub(super) fn follow(
+    pub(super) fn push_successors(
         &mut self,
         row: &Row,
         node: usize,
         outcome: u32,
         place: Option<usize>,
-        spent: Spent,
+        spent: EventCounts,
         by: Move,
         rows: &mut Rows,
         moves: &mut Vec<Move>,
     ) -> Result<(), (Move, String)> {
-        let size = self.size();
+        let size = self.node_count();
         let step = match &self.outcomes[outcome as usize] {
             Ok(step) => step,
             Err(broken) => return Err((by, broken.clone())),
@@ -324,9 +326,9 @@ impl Model {
         next[node] = step.site;
         next.extend([spent.0 as u32, (spent.0 >> 32) as u32]);
         let dead = |sites: &[u32], mail: u32| {
-            let Mail { envelope, to, .. } = &self.mails.values[mail as usize];
-            let Glance { role, disk_term, .. } = self.glances[sites[*to] as usize];
-            is_dead(envelope, role, disk_term)
+            let RoutedMessage { envelope, to, .. } = &self.mails.values[mail as usize];
+            let SiteSummary { role, disk_term, .. } = self.glances[sites[*to] as usize];
+            is_obsolete(envelope, role, disk_term)
         };
         let stays = row.iter().enumerate().skip(size + 3);
         for (_, &mail) in stays.filter(|(at, _)| Some(*at) != place) {
@@ -345,8 +347,8 @@ impl Model {
                 next[..size].iter().map(|&site| &self.sites.values[site as usize]).collect();
             let ghost = &self.ghosts.values[row[size] as usize];
             let id = self.cluster.nodes[node].id;
-            let ghost = ghost.after(id, effects, &sites).map_err(|broken| (by, broken))?;
-            next[size] = self.ghosts.number(ghost.clone(), || ghost).0;
+            let ghost = ghost.after_step(id, effects, &sites).map_err(|broken| (by, broken))?;
+            next[size] = self.ghosts.intern(ghost.clone(), || ghost).0;
         }
         self.seen |= step.seen;
         let room = self.cluster.bounds.messages.saturating_sub(kept - (size + 3));
@@ -374,7 +376,7 @@ impl Model {
     /// Checks the invariants of a state, except those that were checked in another state with the
     /// same parts.
     pub fn check(&mut self, row: &Row) -> Result<(), String> {
-        let size = self.size();
+        let size = self.node_count();
         let mut leaders = 0;
         for a in 0..size {
             leaders += usize::from(self.glances[row[a] as usize].role == RoleKind::Leader);
@@ -390,7 +392,7 @@ impl Model {
             }
         }
         if leaders > 1 {
-            self.seen |= Sight::TwoLeaders.bit();
+            self.seen |= Coverage::TwoLeaders.bit();
         }
         Ok(())
     }
@@ -398,19 +400,20 @@ impl Model {
     /// Compares sites that were equated although they were reached in different ways: both must
     /// react in the same way to every known message and every other event. Returns how many were
     /// compared, and how many of those differ in irrelevant details.
-    pub fn compare_twins(&self) -> (usize, usize) {
+    pub fn check_merged_sites(&self) -> (usize, usize) {
         let mut differ = 0;
         for (number, twin) in &self.twins {
             let site = &self.sites.values[*number as usize];
             differ += usize::from(format!("{:?}", site.node) != format!("{:?}", twin.node));
-            let mut acts: Vec<Act> = self.acts(site).into_iter().map(|(act, _)| act).collect();
+            let mut acts: Vec<Action> =
+                self.enabled_actions(site).into_iter().map(|(act, _)| act).collect();
             let mails = self.mails.values.iter().filter(|it| it.envelope.to == site.id());
-            acts.extend(mails.map(Mail::delivery));
+            acts.extend(mails.map(RoutedMessage::to_action));
             for act in acts {
                 let done = |site: &Site| {
                     // Some of these messages can never arrive here and break an invariant. Then
                     // both sites must break it.
-                    site.after(&act).map(|(after, effects)| {
+                    site.after_action(&act).map(|(after, effects)| {
                         let Effects { sends, elected, committed, committed_by, .. } = effects;
                         let Effects { read_begun, reads, fates, restarted, torn, seen, .. } =
                             effects;
@@ -418,7 +421,7 @@ impl Model {
                         (after.fingerprint(), sends, told, restarted, torn, seen)
                     })
                 };
-                assert_eq!(done(site), done(twin), "{}", act.told(site.id()));
+                assert_eq!(done(site), done(twin), "{}", act.to_script_command(site.id()));
             }
         }
         (self.twins.len(), differ)
@@ -426,7 +429,7 @@ impl Model {
 }
 
 /// The message of a panic.
-fn told(panic: &(dyn std::any::Any + Send)) -> String {
+fn panic_message(panic: &(dyn std::any::Any + Send)) -> String {
     let text = panic.downcast_ref::<String>().cloned();
     let text = text.or_else(|| panic.downcast_ref::<&str>().map(ToString::to_string));
     format!("panic: {}", text.unwrap_or_default())

@@ -32,7 +32,7 @@ impl Rows {
         self.count = 0;
     }
 
-    pub fn bytes(&self) -> usize {
+    pub fn memory_bytes(&self) -> usize {
         self.words.capacity() * size_of::<u32>()
     }
 }

@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::effects::Sight;
+use super::effects::Coverage;
 use super::model::{Cluster, Model, Move};
 use super::rows::{Row, Rows};
 use super::table::Table;
@@ -27,13 +27,13 @@ pub struct Report {
     pub bytes: usize,
     pub seen: u64,
     /// The number of compared sites that were reached in two ways, and how many of them differ in
-    /// irrelevant details: see `Model::compare_twins`.
+    /// irrelevant details: see `Model::check_merged_sites`.
     pub twins: (usize, usize),
-    pub broken: Option<Broken>,
+    pub broken: Option<Violation>,
 }
 
 /// A broken invariant.
-pub struct Broken {
+pub struct Violation {
     pub what: String,
     /// The steps to the state that breaks it.
     pub path: Vec<String>,
@@ -42,18 +42,18 @@ pub struct Broken {
 impl Report {
     /// The probability that a state was missed because its fingerprint equals that of another one,
     /// computed as in TLC: over all pairs of a new state and a state that was found again.
-    pub fn collision(&self) -> f64 {
+    pub fn collision_probability(&self) -> f64 {
         let (distinct, all) = (self.states as f64, self.transitions as f64);
         distinct * (all - distinct).max(0.0) / 2f64.powi(64)
     }
 
-    pub fn saw(&self, sight: Sight) -> bool {
+    pub fn covered(&self, sight: Coverage) -> bool {
         self.seen & sight.bit() != 0
     }
 }
 
 /// The state in which a search stopped.
-struct Stop {
+struct FailedState {
     row: Vec<u32>,
     by: Option<Move>,
     what: String,
@@ -73,23 +73,23 @@ pub fn explore(cluster: &Cluster, prologue: Prologue) -> Report {
     let begun = Instant::now();
     let mut search = Search::new(cluster, prologue, false);
     let stop = search.run();
-    let twins = if stop.is_none() { search.model.compare_twins() } else { (0, 0) };
+    let twins = if stop.is_none() { search.model.check_merged_sites() } else { (0, 0) };
     let broken = stop.map(|stop| {
         if stop.by.is_none() {
-            return Broken { what: stop.what, path: Vec::new() };
+            return Violation { what: stop.what, path: Vec::new() };
         }
         // Search again and record how each state was reached. That takes memory, so only a failure
         // does it.
         let mut again = Search::new(cluster, prologue, true);
         let stop = again.run().unwrap_or(stop);
-        Broken { path: again.path(&stop), what: stop.what }
+        Violation { path: again.counterexample(&stop), what: stop.what }
     });
     Report {
         states: search.table.len(),
         transitions: search.transitions,
         depth: search.depth,
         seconds: begun.elapsed().as_secs_f64(),
-        parts: search.model.parts(),
+        parts: search.model.table_sizes(),
         bytes: search.bytes,
         seen: search.model.seen,
         twins,
@@ -107,28 +107,30 @@ impl Search {
         Self { model, table, first, transitions: 0, depth: 0, bytes: 0 }
     }
 
-    fn run(&mut self) -> Option<Stop> {
+    fn run(&mut self) -> Option<FailedState> {
         let mut now = Rows::default();
         now.push(&self.first);
         self.table.insert(fingerprint(&self.first), 0);
         let first = self.first.clone();
         if let Err(what) = self.model.check(&first) {
             let what = format!("in the first state: {what}");
-            return Some(Stop { row: first, by: None, what });
+            return Some(FailedState { row: first, by: None, what });
         }
         let mut next = Rows::default();
-        let limit = limit();
+        let limit = state_limit();
         while now.count > 0 {
-            if let Err(stop) = self.level(&now, &mut next) {
+            if let Err(stop) = self.expand_level(&now, &mut next) {
                 return Some(stop);
             }
-            self.bytes = self.bytes.max(self.table.bytes() + now.bytes() + next.bytes());
+            self.bytes = self
+                .bytes
+                .max(self.table.memory_bytes() + now.memory_bytes() + next.memory_bytes());
             if next.count > 0 {
                 self.depth += 1;
             }
             if self.table.len() > limit {
                 let what = format!("MODEL_LIMIT at depth {}", self.depth);
-                return Some(Stop { row: self.first.clone(), by: None, what });
+                return Some(FailedState { row: self.first.clone(), by: None, what });
             }
             std::mem::swap(&mut now, &mut next);
             next.clear();
@@ -137,7 +139,7 @@ impl Search {
     }
 
     /// Visits all successors of the states at one depth.
-    fn level(&mut self, now: &Rows, next: &mut Rows) -> Result<(), Stop> {
+    fn expand_level(&mut self, now: &Rows, next: &mut Rows) -> Result<(), FailedState> {
         let (mut rows, mut moves, mut keys) = (Rows::default(), Vec::new(), Vec::new());
         for row in now.iter() {
             rows.clear();
@@ -153,19 +155,19 @@ impl Search {
                     continue;
                 }
                 if let Err(what) = self.model.check(successor) {
-                    return Err(Stop { row: row.to_vec(), by: Some(by), what });
+                    return Err(FailedState { row: row.to_vec(), by: Some(by), what });
                 }
                 next.push(successor);
             }
             if let Err((by, what)) = expanded {
-                return Err(Stop { row: row.to_vec(), by: Some(by), what });
+                return Err(FailedState { row: row.to_vec(), by: Some(by), what });
             }
         }
         Ok(())
     }
 
     /// Describes the path to the state in which the search stopped.
-    fn path(&mut self, stop: &Stop) -> Vec<String> {
+    fn counterexample(&mut self, stop: &FailedState) -> Vec<String> {
         let mut chain = vec![fingerprint(&stop.row)];
         while let Some(parent) = chain.last().and_then(|&last| self.table.parent(last))
             && parent != 0
@@ -180,17 +182,17 @@ impl Search {
             let found = rows.iter().zip(&moves).find(|(it, _)| fingerprint(it) == wanted);
             let Some((next, &by)) = found else { break };
             let next = next.to_vec();
-            lines.extend(self.model.told(&row, by));
-            lines.extend(self.model.lost(&row, by, &next));
+            lines.extend(self.model.describe_move(&row, by));
+            lines.extend(self.model.describe_lost_messages(&row, by, &next));
             row = next;
         }
-        lines.extend(stop.by.map(|by| self.model.told(&row, by)).unwrap_or_default());
+        lines.extend(stop.by.map(|by| self.model.describe_move(&row, by)).unwrap_or_default());
         lines
     }
 }
 
 /// `MODEL_LIMIT=1000000` stops after this many states, to estimate the size of a configuration.
-fn limit() -> usize {
+fn state_limit() -> usize {
     let set = std::env::var("MODEL_LIMIT").ok();
     set.map_or(usize::MAX, |text| text.parse().expect("MODEL_LIMIT is a number"))
 }

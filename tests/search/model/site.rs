@@ -14,8 +14,8 @@ use raft_core::{
 use raft_sim::storage::durable::Durable;
 use xxhash_rust::xxh3::Xxh3;
 
-use super::action::Act;
-use super::effects::{Effects, check_promises, check_step};
+use super::action::Action;
+use super::effects::{Effects, check_durable_before_send, check_step};
 
 /// The time of all steps, because the node's clock stands still.
 const NOW: Instant = Alarm::ORIGIN;
@@ -26,7 +26,7 @@ pub struct Site {
     pub node: Node,
     pub disk: Durable,
     /// The unfinished writes, in order. Any prefix of them may survive a crash.
-    pub pending: Vec<Pending>,
+    pub pending: Vec<PendingWrite>,
     config: Config,
     /// The node has asked other nodes a question in this life.
     asked: bool,
@@ -36,7 +36,7 @@ pub struct Site {
 
 /// An unfinished write.
 #[derive(Clone)]
-pub struct Pending {
+pub struct PendingWrite {
     write: Arc<Write>,
     /// A write can be turned into a receipt only once. This copy of the node can produce the same
     /// write again.
@@ -44,7 +44,7 @@ pub struct Pending {
     arrived: bool,
 }
 
-impl Pending {
+impl PendingWrite {
     fn receipt(&self) -> Receipt {
         let mut output = Output::default();
         Node::clone(&self.again).poll(&mut output);
@@ -53,7 +53,7 @@ impl Pending {
 
     /// The number of places at which a crash can tear the write: after the vote, the snapshot, the
     /// truncation, and each entry.
-    fn atoms(&self) -> usize {
+    fn atomic_parts(&self) -> usize {
         3 + self.write.entries().len()
     }
 }
@@ -63,7 +63,7 @@ impl Site {
     /// knowledge is the same in every state.
     pub fn new(config: Config, members: Membership, quick: bool) -> Self {
         let disk = Durable::empty(members);
-        let node = start(&config, &disk);
+        let node = boot_node(&config, &disk);
         Self { node, disk, pending: Vec::new(), config, asked: false, quick }
     }
 
@@ -75,7 +75,7 @@ impl Site {
         let Durable { hard_state, incarnation, base, entries, lost, snapshots } = disk;
         (hard_state, incarnation, base, entries, lost, snapshots).hash(&mut hasher);
         (config, asked, quick, pending.len()).hash(&mut hasher);
-        for Pending { write, again: _, arrived } in pending {
+        for PendingWrite { write, again: _, arrived } in pending {
             (write.hard_state(), write.snapshot(), write.truncate_from()).hash(&mut hasher);
             (write.entries(), write.mark(), arrived).hash(&mut hasher);
         }
@@ -84,51 +84,51 @@ impl Site {
 
     /// The number of places at which a crash can cut off the unfinished writes.
     pub fn crash_points(&self) -> usize {
-        self.pending.iter().map(Pending::atoms).sum::<usize>() + 1
+        self.pending.iter().map(PendingWrite::atomic_parts).sum::<usize>() + 1
     }
 
     /// The site after `act`, and its effects. An error is a broken invariant.
-    pub fn after(&self, act: &Act) -> Result<(Self, Effects), String> {
+    pub fn after_action(&self, act: &Action) -> Result<(Self, Effects), String> {
         let mut site = self.clone();
         let before = self.node.status();
         let mut effects = Effects::default();
-        site.take(act, &mut effects);
-        site.settle(&mut effects)?;
+        site.apply_action(act, &mut effects);
+        site.poll_until_idle(&mut effects)?;
         // A follower that sticks to its leader ignores requests for its vote. That has the same
         // effect as losing them, so the model disables it.
-        forget_time(&mut site.node);
+        normalize_time(&mut site.node);
         site.node.check_invariants();
         check_step(self, &before, act, &site, &site.node.status(), &mut effects)?;
         Ok((site, effects))
     }
 
-    fn take(&mut self, act: &Act, effects: &mut Effects) {
+    fn apply_action(&mut self, act: &Action, effects: &mut Effects) {
         match act {
-            Act::Deliver(origin, envelope) => self.node.receive(NOW, *origin, envelope.clone()),
-            Act::Ring(alarm) => self.node.step(alarm.rings_at(), Input::Timer),
-            Act::Written(place) => self.written(*place),
-            Act::Crash(atoms) => {
+            Action::Deliver(origin, envelope) => self.node.receive(NOW, *origin, envelope.clone()),
+            Action::Ring(alarm) => self.node.step(alarm.rings_at(), Input::Timer),
+            Action::Written(place) => self.complete_write(*place),
+            Action::Crash(atoms) => {
                 effects.torn = self.crash(*atoms);
                 effects.restarted = true;
             }
-            Act::Propose(command) => {
+            Action::Propose(command) => {
                 let command = Bytes::copy_from_slice(&[*command]);
                 let _refused = self.node.propose(NOW, Timestamp(0), vec![command]);
             }
-            Act::Read => {
+            Action::Read => {
                 effects.read_begun = self.node.read(NOW, raft_core::Consistency::Linearizable).ok();
             }
-            Act::Change(target) => {
+            Action::Change(target) => {
                 let _refused = self.node.change_membership(NOW, Timestamp(0), target, None);
             }
-            Act::Transfer(to) => {
+            Action::Transfer(to) => {
                 let _refused = self.node.transfer_leadership(NOW, Some(*to));
             }
-            Act::Cut => self.cut(),
+            Action::Cut => self.take_snapshot(),
         }
     }
 
-    fn written(&mut self, place: usize) {
+    fn complete_write(&mut self, place: usize) {
         let receipt = self.pending[place].receipt();
         self.pending[place].arrived = true;
         while self.pending.first().is_some_and(|first| first.arrived) {
@@ -142,21 +142,21 @@ impl Site {
     /// write was torn.
     fn crash(&mut self, mut atoms: usize) -> bool {
         let mut torn = false;
-        for Pending { write, .. } in std::mem::take(&mut self.pending) {
+        for PendingWrite { write, .. } in std::mem::take(&mut self.pending) {
             let all = 3 + write.entries().len();
             torn |= atoms > 0 && atoms < all;
-            tear(&mut self.disk, &write, atoms.min(all));
+            apply_torn_write(&mut self.disk, &write, atoms.min(all));
             atoms -= atoms.min(all);
         }
         // The seed distinguishes answers to questions of an earlier life. If there were no
         // questions, the seed can stay, so that otherwise equal lives are the same state.
         self.config.seed += u64::from(self.asked);
         self.asked = false;
-        self.node = start(&self.config, &self.disk);
+        self.node = boot_node(&self.config, &self.disk);
         torn
     }
 
-    fn cut(&mut self) {
+    fn take_snapshot(&mut self) {
         let Some(base) = self.node.snapshot_base(self.node.status().applied) else { return };
         let digest = u128::from(base.position.index.0);
         let snapshot = Snapshot { base, length: 1, digest };
@@ -166,7 +166,7 @@ impl Site {
 
     /// Polls the node until it waits for its disk or for other nodes. The state machine and the
     /// storage of snapshots finish at once.
-    fn settle(&mut self, effects: &mut Effects) -> Result<(), String> {
+    fn poll_until_idle(&mut self, effects: &mut Effects) -> Result<(), String> {
         loop {
             let again = self.node.clone();
             let mut output = Output::default();
@@ -189,12 +189,12 @@ impl Site {
                 events,
             } = output;
             for envelope in messages {
-                check_promises(&envelope, &self.disk)?;
-                self.asked |= is_question(&envelope.message);
+                check_durable_before_send(&envelope, &self.disk)?;
+                self.asked |= carries_request_id(&envelope.message);
                 effects.sends.push(envelope);
             }
             if let Some(write) = write {
-                self.hand_out(write, again);
+                self.submit_write(write, again);
             }
             let restored = restore.map(|snapshot| snapshot.index());
             if let Some(index) = committed.last().map(|entry| entry.index).or(restored) {
@@ -207,7 +207,7 @@ impl Site {
                 let bytes = Some(Bytes::from_static(b"s"));
                 self.node.step(NOW, Input::ChunkRead { order, bytes });
             }
-            incoming.iter().for_each(|order| self.store(order));
+            incoming.iter().for_each(|order| self.store_chunk(order));
             effects.reads.extend(reads);
             effects.fates.extend(proposals.iter().map(|it| (it.first, it.last, it.fate)));
             effects.fates.extend(changes.iter().map(|it| (it.change, it.change, it.fate)));
@@ -215,17 +215,17 @@ impl Site {
         }
     }
 
-    fn hand_out(&mut self, write: Write, again: Node) {
+    fn submit_write(&mut self, write: Write, again: Node) {
         if self.quick {
             self.disk.write(&write);
             self.node.step(NOW, Input::Written(write.into_receipt()));
         } else {
             let (write, again) = (Arc::new(write), Arc::new(again));
-            self.pending.push(Pending { write, again, arrived: false });
+            self.pending.push(PendingWrite { write, again, arrived: false });
         }
     }
 
-    fn store(&mut self, order: &Incoming) {
+    fn store_chunk(&mut self, order: &Incoming) {
         let (snapshot, bytes) = match order {
             Incoming::Begin(snapshot) => (snapshot.id(), 0),
             Incoming::Chunk { snapshot, offset, bytes } => (*snapshot, offset + bytes.len() as u64),
@@ -235,8 +235,8 @@ impl Site {
     }
 
     /// The places of unfinished writes that have no receipt yet.
-    pub fn unwritten(&self) -> impl Iterator<Item = usize> {
-        let open = |(place, pending): (usize, &Pending)| (!pending.arrived).then_some(place);
+    pub fn unacked_writes(&self) -> impl Iterator<Item = usize> {
+        let open = |(place, pending): (usize, &PendingWrite)| (!pending.arrived).then_some(place);
         self.pending.iter().enumerate().filter_map(open)
     }
 
@@ -268,24 +268,24 @@ impl Site {
         members.directory(self.id()).is_none_or(|named| self.config.directory == Some(named))
     }
 
-    pub fn leads(&self) -> bool {
+    pub fn is_leader(&self) -> bool {
         self.node.role().0 == RoleKind::Leader
     }
 }
 
 /// Moves each deadline to the time of its alarm, then ends the patience of followers with a leader.
-fn forget_time(node: &mut Node) {
+fn normalize_time(node: &mut Node) {
     node.forget_time(None);
     node.forget_time(Some(Alarm::Patience));
 }
 
 /// Whether an answer to this message contains the current life of the sender.
-fn is_question(message: &Message) -> bool {
+fn carries_request_id(message: &Message) -> bool {
     matches!(message, Message::RequestVote { .. } | Message::ReadIndex { .. })
 }
 
 /// Writes the first `atoms` parts of a write, in the order in which they take effect.
-fn tear(disk: &mut Durable, write: &Write, atoms: usize) {
+fn apply_torn_write(disk: &mut Durable, write: &Write, atoms: usize) {
     if atoms >= 1 {
         disk.vote(write.hard_state());
     }
@@ -299,14 +299,14 @@ fn tear(disk: &mut Durable, write: &Write, atoms: usize) {
 
 /// Starts a life. The node learns at once that every other node runs on its first disk, from an old
 /// answer that has no other effect.
-fn start(config: &Config, disk: &Durable) -> Node {
+fn boot_node(config: &Config, disk: &Durable) -> Node {
     let mut node = Node::new(config.clone(), disk.restored(), NOW)
         .expect("what a crash leaves can be started");
     let members: Vec<NodeId> = disk.base.membership.nodes().collect();
     for from in members.into_iter().filter(|&id| id != config.id) {
-        node.step(NOW, Input::Message(super::action::hello(from, config.id)));
+        node.step(NOW, Input::Message(super::action::incarnation_announcement(from, config.id)));
     }
     node.poll(&mut Output::default()); // Discards the reaction to these answers.
-    forget_time(&mut node);
+    normalize_time(&mut node);
     node
 }

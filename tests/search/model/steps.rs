@@ -3,30 +3,30 @@
 
 use raft_core::{NodeId, Status};
 
-use super::action::{Act, Carried};
+use super::action::{Action, Delivery};
 use super::model::{Model, Move};
 use super::rows::{Row, Rows};
 
 impl Model {
     /// Describes a move and the messages that the node then sends.
-    pub fn told(&mut self, row: &Row, by: Move) -> Vec<String> {
+    pub fn describe_move(&mut self, row: &Row, by: Move) -> Vec<String> {
         let (mut lines, outcome) = self.line_and_outcome(row, by);
         let step = outcome.and_then(|it| self.outcomes[it as usize].as_ref().ok());
         if let Some(step) = step {
             lines.extend(step.sends.iter().map(|&mail| format!("    {}", self.envelope(mail))));
             let status = self.sites.values[step.site as usize].node.status();
-            lines.push(format!("    {}", line(&status)));
+            lines.push(format!("    {}", status_line(&status)));
         }
         lines
     }
 
     /// Describes the messages that are lost at once in the move from `row` to `next`: there was no
     /// room for them, or they answer a question that has ended.
-    pub fn lost(&mut self, row: &Row, by: Move, next: &Row) -> Vec<String> {
+    pub fn describe_lost_messages(&mut self, row: &Row, by: Move, next: &Row) -> Vec<String> {
         let (_, outcome) = self.line_and_outcome(row, by);
         let step = outcome.and_then(|it| self.outcomes[it as usize].as_ref().ok());
         let sends = step.map_or(&[][..], |step| &step.sends);
-        let on_the_way = &next[self.size() + 3..];
+        let on_the_way = &next[self.node_count() + 3..];
         let lost = sends.iter().filter(|mail| !on_the_way.contains(mail));
         lost.map(|&mail| format!("drop  # {}", self.envelope(mail))).collect()
     }
@@ -36,60 +36,60 @@ impl Model {
             Move::Mail { carried, mail } => {
                 let envelope = self.envelope(mail).clone();
                 let line = match carried {
-                    Carried::Dropped => format!("drop  # {envelope}"),
-                    Carried::Delivered | Carried::Duplicated => format!("{carried}> {envelope}"),
+                    Delivery::Dropped => format!("drop  # {envelope}"),
+                    Delivery::Delivered | Delivery::Duplicated => format!("{carried}> {envelope}"),
                 };
                 let node = self.mails.values[mail as usize].to;
-                let delivered = carried != Carried::Dropped;
-                (vec![line], delivered.then(|| self.delivery(row[node], mail)))
+                let delivered = carried != Delivery::Dropped;
+                (vec![line], delivered.then(|| self.delivery_outcome(row[node], mail)))
             }
             Move::Item { node, item } => {
-                let menu = self.menu(row[usize::from(node)]);
+                let menu = self.local_events(row[usize::from(node)]);
                 let item = &menu[usize::from(item)];
                 let id: NodeId = self.cluster.nodes[usize::from(node)].id;
-                (vec![item.act.told(id)], Some(item.outcome))
+                (vec![item.act.to_script_command(id)], Some(item.outcome))
             }
         }
     }
 
     /// Applies `act` to node `node` on the way to a first state, without bounds.
-    pub fn act(&mut self, row: &Row, node: usize, act: &Act) -> Vec<u32> {
-        let outcome = self.compute(row[node], act);
-        self.forced(row, node, outcome, None)
+    pub fn force_action(&mut self, row: &Row, node: usize, act: &Action) -> Vec<u32> {
+        let outcome = self.compute_outcome(row[node], act);
+        self.step_without_bounds(row, node, outcome, None)
     }
 
     /// Delivers the first message in the network with this description, without bounds.
-    pub fn carry(&mut self, row: &Row, told: &str) -> Vec<u32> {
-        let place = self.place(row, told);
+    pub fn force_delivery(&mut self, row: &Row, told: &str) -> Vec<u32> {
+        let place = self.find_message(row, told);
         let node = self.mails.values[row[place] as usize].to;
-        let outcome = self.delivery(row[node], row[place]);
-        self.forced(row, node, outcome, Some(place))
+        let outcome = self.delivery_outcome(row[node], row[place]);
+        self.step_without_bounds(row, node, outcome, Some(place))
     }
 
     /// Loses the first message with this description.
-    pub fn lose(&mut self, row: &Row, told: &str) -> Vec<u32> {
+    pub fn drop_message(&mut self, row: &Row, told: &str) -> Vec<u32> {
         let mut row = row.to_vec();
-        row.remove(self.place(&row, told));
+        row.remove(self.find_message(&row, told));
         row
     }
 
-    fn place(&self, row: &Row, told: &str) -> usize {
-        let mut mails = self.size() + 3..row.len();
+    fn find_message(&self, row: &Row, told: &str) -> usize {
+        let mut mails = self.node_count() + 3..row.len();
         let found = mails.find(|&at| self.envelope(row[at]).to_string().starts_with(told));
         found.unwrap_or_else(|| panic!("no {told} is on its way"))
     }
 
     /// Delivers all messages and finishes all writes until none are left. Messages to nodes in
     /// `lost` are dropped.
-    pub fn settle(&mut self, row: &Row, lost: &[usize]) -> Vec<u32> {
-        let size = self.size();
+    pub fn run_until_idle(&mut self, row: &Row, lost: &[usize]) -> Vec<u32> {
+        let size = self.node_count();
         let mut row = row.to_vec();
         loop {
             let written = (0..size).find_map(|node| {
-                self.site_at(&row, node).unwritten().next().map(|place| (node, place))
+                self.site_at(&row, node).unacked_writes().next().map(|place| (node, place))
             });
             if let Some((node, place)) = written {
-                row = self.act(&row, node, &Act::Written(place));
+                row = self.force_action(&row, node, &Action::Written(place));
                 continue;
             }
             let Some(&mail) = row.get(size + 3) else { return row };
@@ -97,19 +97,26 @@ impl Model {
             if lost.contains(&node) {
                 row.remove(size + 3);
             } else {
-                let outcome = self.delivery(row[node], mail);
-                row = self.forced(&row, node, outcome, Some(size + 3));
+                let outcome = self.delivery_outcome(row[node], mail);
+                row = self.step_without_bounds(&row, node, outcome, Some(size + 3));
             }
         }
     }
 
-    fn forced(&mut self, row: &Row, node: usize, outcome: u32, place: Option<usize>) -> Vec<u32> {
+    fn step_without_bounds(
+        &mut self,
+        row: &Row,
+        node: usize,
+        outcome: u32,
+        place: Option<usize>,
+    ) -> Vec<u32> {
         let (mut rows, mut moves) = (Rows::default(), Vec::new());
         let by = Move::Item { node: node as u8, item: 0 };
-        let spent = self.spent(row);
+        let spent = self.event_counts(row);
         let messages = std::mem::replace(&mut self.cluster.bounds.messages, usize::MAX);
         let term = std::mem::replace(&mut self.cluster.bounds.term, u64::MAX);
-        let done = self.follow(row, node, outcome, place, spent, by, &mut rows, &mut moves);
+        let done =
+            self.push_successors(row, node, outcome, place, spent, by, &mut rows, &mut moves);
         self.cluster.bounds.messages = messages;
         self.cluster.bounds.term = term;
         if let Err((_, broken)) = done {
@@ -120,7 +127,7 @@ impl Model {
 }
 
 /// The node as a line of `status` in a golden script.
-fn line(status: &Status) -> String {
+fn status_line(status: &Status) -> String {
     let Status { id, role, term, voted_for, last, durable, commit, .. } = status;
     let vote = voted_for.map_or(String::from("-"), |id| id.to_string());
     format!("{id}@{term} {role} vote={vote} last={last} durable={durable} commit={commit}")

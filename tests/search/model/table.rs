@@ -19,7 +19,7 @@ impl Table {
     }
 
     /// The memory in bytes.
-    pub fn bytes(&self) -> usize {
+    pub fn memory_bytes(&self) -> usize {
         (self.keys.len() + self.parents.as_ref().map_or(0, Vec::len)) * size_of::<u64>()
     }
 
@@ -35,7 +35,7 @@ impl Table {
             self.grow();
         }
         let key = key.max(1); // Zero is an empty slot.
-        let slot = self.slot(key);
+        let slot = self.find_slot(key);
         if self.keys[slot] == key {
             return false;
         }
@@ -49,13 +49,13 @@ impl Table {
 
     /// The fingerprint from which this one was first reached, if recorded.
     pub fn parent(&self, key: u64) -> Option<u64> {
-        let slot = self.slot(key.max(1));
+        let slot = self.find_slot(key.max(1));
         let known = self.keys[slot] == key.max(1);
         self.parents.as_ref().filter(|_| known).map(|parents| parents[slot])
     }
 
     /// The slot of this fingerprint, or the free slot for it.
-    fn slot(&self, key: u64) -> usize {
+    fn find_slot(&self, key: u64) -> usize {
         let mask = self.keys.len() - 1;
         // All bits of a good hash are equally random, so use the low ones.
         let mut slot = (key as usize) & mask;
@@ -71,7 +71,7 @@ impl Table {
         let new_parents = self.parents.as_ref().map(|_| vec![0; slots]);
         let parents = std::mem::replace(&mut self.parents, new_parents);
         for (place, key) in keys.into_iter().enumerate().filter(|(_, key)| *key != 0) {
-            let slot = self.slot(key);
+            let slot = self.find_slot(key);
             self.keys[slot] = key;
             if let (Some(new), Some(old)) = (&mut self.parents, &parents) {
                 new[slot] = old[place];

@@ -26,21 +26,21 @@ const STARTS_MAX: usize = 5;
 
 /// The paths of the two programs.
 #[derive(Clone, Debug)]
-pub(crate) struct Programs {
+pub(crate) struct ChromePaths {
     chromedriver: PathBuf,
     chromium: PathBuf,
 }
 
-impl Programs {
+impl ChromePaths {
     /// Finds the programs in `PATH`. Returns what is missing.
     pub(crate) fn find() -> Result<Self, String> {
         let chromedriver = ["chromedriver"];
         let chromium = ["chromium", "chromium-browser", "google-chrome"];
-        Ok(Self { chromedriver: first_of(&chromedriver)?, chromium: first_of(&chromium)? })
+        Ok(Self { chromedriver: find_in_path(&chromedriver)?, chromium: find_in_path(&chromium)? })
     }
 }
 
-fn first_of(names: &[&str]) -> Result<PathBuf, String> {
+fn find_in_path(names: &[&str]) -> Result<PathBuf, String> {
     let path = std::env::var_os("PATH").unwrap_or_default();
     let directories: Vec<PathBuf> = std::env::split_paths(&path).collect();
     let files = |name| directories.iter().map(move |directory| directory.join(name));
@@ -51,20 +51,20 @@ fn first_of(names: &[&str]) -> Result<PathBuf, String> {
         .ok_or_else(|| format!("no {} in PATH", names[0]))
 }
 
-type Printed = Lines<BufReader<ChildStdout>>;
+type DriverOutput = Lines<BufReader<ChildStdout>>;
 
 /// A browser with an empty profile.
 pub(crate) struct Chrome {
     session: Session,
     driver: Child,
     /// Kept open, because a chromedriver that cannot print stops.
-    _printed: Printed,
+    _printed: DriverOutput,
     _profile: TempDir,
 }
 
 impl Chrome {
     /// Starts the browser. The errors of chromedriver are written to `keep`.
-    pub(crate) async fn start(programs: &Programs, keep: &Path) -> Result<Self> {
+    pub(crate) async fn start(programs: &ChromePaths, keep: &Path) -> Result<Self> {
         let (driver, printed, port) =
             start_driver(programs, &keep.join("chromedriver.log")).await?;
         let profile = tempfile::tempdir()?;
@@ -86,7 +86,7 @@ impl Chrome {
 }
 
 /// Starts chromedriver. Returns its process, its further output and its port.
-async fn start_driver(programs: &Programs, log: &Path) -> Result<(Child, Printed, u16)> {
+async fn start_driver(programs: &ChromePaths, log: &Path) -> Result<(Child, DriverOutput, u16)> {
     let mut printed_so_far = String::new();
     for _ in 0..STARTS_MAX {
         let log = OpenOptions::new().create(true).append(true).open(log)?;
@@ -100,7 +100,7 @@ async fn start_driver(programs: &Programs, log: &Path) -> Result<(Child, Printed
         let stdout = driver.stdout.take().ok_or("chromedriver has no output")?;
         let mut printed = BufReader::new(stdout).lines();
         printed_so_far.clear();
-        let port = timeout(START_TIMEOUT, port(&mut printed, &mut printed_so_far)).await??;
+        let port = timeout(START_TIMEOUT, read_port(&mut printed, &mut printed_so_far)).await??;
         if let Some(port) = port {
             return Ok((driver, printed, port));
         }
@@ -112,7 +112,7 @@ async fn start_driver(programs: &Programs, log: &Path) -> Result<(Child, Printed
 }
 
 /// Reads the port of chromedriver. `None` if it ends without having opened one.
-async fn port(printed: &mut Printed, so_far: &mut String) -> Result<Option<u16>> {
+async fn read_port(printed: &mut DriverOutput, so_far: &mut String) -> Result<Option<u16>> {
     while let Some(line) = printed.next_line().await? {
         if let Some((_, rest)) = line.split_once(STARTED) {
             return Ok(Some(rest.trim_end_matches('.').parse()?));
@@ -123,7 +123,7 @@ async fn port(printed: &mut Printed, so_far: &mut String) -> Result<Option<u16>>
     Ok(None)
 }
 
-fn capabilities(programs: &Programs, profile: &TempDir) -> Value {
+fn capabilities(programs: &ChromePaths, profile: &TempDir) -> Value {
     let profile = format!("--user-data-dir={}", profile.path().display());
     let arguments = [
         "--headless",

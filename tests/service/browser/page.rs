@@ -48,11 +48,11 @@ impl Page {
     }
 
     /// Waits until an element matches the selector.
-    pub(crate) async fn see(&self, css: &str) -> Result<()> {
+    pub(crate) async fn wait_for(&self, css: &str) -> Result<()> {
         let deadline = Instant::now() + SEE_TIMEOUT;
         while self.session.find(css).await?.is_none() {
             if Instant::now() > deadline {
-                let instead = self.states().await;
+                let instead = self.dump_states().await;
                 return Err(format!("never saw {css}; instead there was {instead}").into());
             }
             sleep(POLL).await;
@@ -65,10 +65,10 @@ impl Page {
     }
 
     /// All elements with a state, for error messages.
-    async fn states(&self) -> String {
+    async fn dump_states(&self) -> String {
         let states = "return [...document.querySelectorAll('[data-state]')]\
                       .map((element) => element.cloneNode(false).outerHTML).join('\\n')";
-        match self.session.run(states, json!([])).await {
+        match self.session.execute_script(states, json!([])).await {
             Ok(Value::String(states)) => states,
             other => format!("{other:?}"),
         }
@@ -76,17 +76,17 @@ impl Page {
 
     /// Waits for an element with this attribute, and returns its value.
     pub(crate) async fn attribute(&self, css: &str, name: &str) -> Result<String> {
-        self.see(css).await?;
+        self.wait_for(css).await?;
         let value = self.element(css).await?.attribute(name).await?;
         Ok(value.ok_or_else(|| format!("{css} has no {name}"))?)
     }
 
     /// Fails unless the ranking shows exactly these players, best first, with their names
     /// unchanged.
-    pub(crate) async fn see_players(&self, expected: &[&str]) -> Result<()> {
+    pub(crate) async fn expect_players(&self, expected: &[&str]) -> Result<()> {
         let rows = "return [...document.querySelectorAll('#rows > [data-player]')]\
                     .map((row) => row.querySelector('.name').textContent)";
-        let players = self.session.run(rows, json!([])).await?;
+        let players = self.session.execute_script(rows, json!([])).await?;
         if players == json!(expected) {
             return Ok(());
         }
@@ -94,10 +94,10 @@ impl Page {
     }
 
     /// Waits until a number in the data of an element is greater than it is now.
-    pub(crate) async fn see_grow(&self, css: &str, name: &str) -> Result<()> {
+    pub(crate) async fn wait_for_increase(&self, css: &str, name: &str) -> Result<()> {
         let look = "return Number(document.querySelector(arguments[0]).dataset[arguments[1]])";
         let number = async || -> Result<f64> {
-            let number = self.session.run(look, json!([css, name])).await?;
+            let number = self.session.execute_script(look, json!([css, name])).await?;
             Ok(number.as_f64().unwrap_or(0.0))
         };
         let (before, deadline) = (number().await?, Instant::now() + SEE_TIMEOUT);
@@ -129,12 +129,12 @@ impl Page {
                          last.set(player, Number(score)); \
                        }); \
                      }).observe(rows, { childList: true, subtree: true, attributes: true })";
-        self.session.run(watch, json!([])).await?;
+        self.session.execute_script(watch, json!([])).await?;
         Ok(())
     }
 
     /// From now on the page gets the answer to a new score only after the ranking shows that score.
-    pub(crate) async fn hold_answers(&self) -> Result<()> {
+    pub(crate) async fn delay_responses(&self) -> Result<()> {
         let hold = "const send = window.fetch; \
                     window.fetch = (path, how) => { \
                       const answer = send(path, how); \
@@ -143,15 +143,16 @@ impl Page {
                         document.getElementById('rows'), { subtree: true, attributeFilter: ['data-score'] })); \
                       return shown.then(() => answer); \
                     }";
-        self.session.run(hold, json!([])).await?;
+        self.session.execute_script(hold, json!([])).await?;
         Ok(())
     }
 
     /// Fails if, since [`Page::watch_rows`], the ranking has shown a player twice or not at all, a
     /// wrong rank, an earlier score, or points as pending that were not. Scores must only have
     /// grown.
-    pub(crate) async fn saw_rows_in_order(&self) -> Result<()> {
-        let found = self.session.run("return [window.wrong, window.looks]", json!([])).await?;
+    pub(crate) async fn check_watched_rows(&self) -> Result<()> {
+        let found =
+            self.session.execute_script("return [window.wrong, window.looks]", json!([])).await?;
         match (found[0].as_array(), found[1].as_u64()) {
             (Some(wrong), Some(1..)) if wrong.is_empty() => Ok(()),
             _ => {
@@ -161,21 +162,21 @@ impl Page {
     }
 
     /// Fills in the form for a score and submits it.
-    pub(crate) async fn add(&self, player: &str, points: &str) -> Result<()> {
+    pub(crate) async fn add_score(&self, player: &str, points: &str) -> Result<()> {
         self.fill("#player", player).await?;
         self.fill("#score", points).await?;
         self.click("#submit").await
     }
 
     /// Searches for the rank of a player.
-    pub(crate) async fn find(&self, player: &str) -> Result<()> {
+    pub(crate) async fn find_player(&self, player: &str) -> Result<()> {
         self.fill("#find-player", player).await?;
         self.click("#find button").await
     }
 
     /// Types into the element that has the focus.
-    pub(crate) async fn press(&self, keys: &str) -> Result<()> {
-        self.session.focused().await?.type_in(keys).await
+    pub(crate) async fn press_keys(&self, keys: &str) -> Result<()> {
+        self.session.focused().await?.send_keys(keys).await
     }
 
     /// Presses the tab key until the element has the focus. On the way the focus must always be
@@ -185,8 +186,8 @@ impl Page {
                     return [at.matches(arguments[0]), at === document.body || outlineStyle !== 'none',\
                             at.outerHTML.slice(0, 200)]";
         for _ in 0..TABS_MAX {
-            self.press(TAB).await?;
-            let at = self.session.run(look, json!([css])).await?;
+            self.press_keys(TAB).await?;
+            let at = self.session.execute_script(look, json!([css])).await?;
             if at[1] != json!(true) {
                 return Err(format!("nobody sees that the focus is on {}", at[2]).into());
             }
@@ -198,8 +199,8 @@ impl Page {
     }
 
     /// Fails if axe finds a problem. `axe` is its script.
-    pub(crate) async fn keeps_nobody_out(&self, axe: &str) -> Result<()> {
-        self.session.run(axe, json!([])).await?;
+    pub(crate) async fn check_accessibility(&self, axe: &str) -> Result<()> {
+        self.session.execute_script(axe, json!([])).await?;
         let run = "const done = arguments[0]; \
                    axe.run(document, { resultTypes: ['violations'] }).then(({ violations }) => \
                    done(violations.map(({ help, nodes }) => [help, nodes.map((node) => node.html)])))";
@@ -211,26 +212,26 @@ impl Page {
 
     /// Waits for an element and clicks it.
     pub(crate) async fn click(&self, css: &str) -> Result<()> {
-        self.see(css).await?;
+        self.wait_for(css).await?;
         // With smooth scrolling the click would go to the element's old place.
         let scroll = "document.querySelector(arguments[0]).scrollIntoView({ behavior: 'instant', block: 'center' })";
-        self.session.run(scroll, json!([css])).await?;
+        self.session.execute_script(scroll, json!([css])).await?;
         self.element(css).await?.click().await
     }
 
     /// Presses the browser's back button.
-    pub(crate) async fn back(&self) -> Result<()> {
+    pub(crate) async fn go_back(&self) -> Result<()> {
         self.session.post("back", json!({})).await.map(drop)
     }
 
     /// Chooses a file in a field for files.
-    pub(crate) async fn choose(&self, css: &str, file: &Path) -> Result<()> {
+    pub(crate) async fn choose_file(&self, css: &str, file: &Path) -> Result<()> {
         let field = self.element(css).await?;
-        field.type_in(&file.display().to_string()).await
+        field.send_keys(&file.display().to_string()).await
     }
 
     /// Waits until the text of an element begins like this.
-    pub(crate) async fn see_text(&self, css: &str, begin: &str) -> Result<()> {
+    pub(crate) async fn wait_for_text(&self, css: &str, begin: &str) -> Result<()> {
         let deadline = Instant::now() + SEE_TIMEOUT;
         loop {
             let text = self.element(css).await?.text().await?;
@@ -247,16 +248,16 @@ impl Page {
     async fn fill(&self, css: &str, text: &str) -> Result<()> {
         let field = self.element(css).await?;
         field.clear().await?;
-        field.type_in(text).await
+        field.send_keys(text).await
     }
 
     /// Fails if the page is wider than a screen. With `LEADERBOARD_PICTURES=1` it also takes a
     /// picture on each screen, which takes most of the time of these tests.
-    pub(crate) async fn fits_all_screens(&self, name: &str) -> Result<()> {
+    pub(crate) async fn check_screen_sizes(&self, name: &str) -> Result<()> {
         for (look, width, height, scheme) in LOOKS {
-            self.look(width, height, scheme).await?;
+            self.emulate_screen(width, height, scheme).await?;
             if std::env::var_os("LEADERBOARD_PICTURES").is_some_and(|wanted| wanted == "1") {
-                self.picture(&format!("{name}-{look}")).await?;
+                self.screenshot(&format!("{name}-{look}")).await?;
             }
             // Until the page has its new size, there is no answer.
             let measure = "const page = document.documentElement; \
@@ -264,7 +265,7 @@ impl Page {
             let deadline = Instant::now() + SEE_TIMEOUT;
             let mut overhang = Value::Null;
             while overhang.is_null() && Instant::now() < deadline {
-                overhang = self.session.run(measure, json!([width])).await?;
+                overhang = self.session.execute_script(measure, json!([width])).await?;
             }
             if overhang != json!(0) {
                 return Err(format!("{name}-{look} is {overhang} pixels too wide").into());
@@ -274,7 +275,7 @@ impl Page {
     }
 
     /// Sets the size of the screen and the color scheme, `light` or `dark`.
-    pub(crate) async fn look(&self, width: u32, height: u32, scheme: &str) -> Result<()> {
+    pub(crate) async fn emulate_screen(&self, width: u32, height: u32, scheme: &str) -> Result<()> {
         let metrics =
             json!({ "width": width, "height": height, "deviceScaleFactor": 1, "mobile": false });
         self.devtools("Emulation.setDeviceMetricsOverride", metrics).await?;
@@ -282,7 +283,7 @@ impl Page {
         self.devtools("Emulation.setEmulatedMedia", media).await
     }
 
-    pub(crate) async fn picture(&self, name: &str) -> Result<()> {
+    pub(crate) async fn screenshot(&self, name: &str) -> Result<()> {
         let picture = self.session.get("screenshot").await?;
         let picture = BASE64_STANDARD.decode(picture.as_str().ok_or("no picture")?)?;
         Ok(std::fs::write(self.keep.join(format!("{name}.png")), picture)?)
@@ -290,7 +291,7 @@ impl Page {
 
     /// Fails if the browser has reported an error of a script or of the security policy. Network
     /// errors are allowed, because these tests make requests fail.
-    pub(crate) async fn said_nothing_wrong(&self) -> Result<()> {
+    pub(crate) async fn check_console_errors(&self) -> Result<()> {
         let log = self.session.post("se/log", json!({ "type": "browser" })).await?;
         let complaints = log.as_array().ok_or("the log of the browser is no list")?.iter();
         let wrong: Vec<String> = complaints

@@ -54,7 +54,7 @@ impl Session {
     }
 
     /// Runs a script in the page, and returns what it returns.
-    pub(crate) async fn run(&self, script: &str, arguments: Value) -> Result<Value> {
+    pub(crate) async fn execute_script(&self, script: &str, arguments: Value) -> Result<Value> {
         self.post("execute/sync", json!({ "script": script, "args": arguments })).await
     }
 
@@ -87,17 +87,17 @@ impl Session {
 
 impl Element<'_> {
     pub(crate) async fn click(&self) -> Result<()> {
-        self.act("click", json!({})).await
+        self.post_action("click", json!({})).await
     }
 
     /// Empties a field.
     pub(crate) async fn clear(&self) -> Result<()> {
-        self.act("clear", json!({})).await
+        self.post_action("clear", json!({})).await
     }
 
     /// Types into the element. For a field for files, the text is a path.
-    pub(crate) async fn type_in(&self, text: &str) -> Result<()> {
-        self.act("value", json!({ "text": text })).await
+    pub(crate) async fn send_keys(&self, text: &str) -> Result<()> {
+        self.post_action("value", json!({ "text": text })).await
     }
 
     pub(crate) async fn text(&self) -> Result<String> {
@@ -110,7 +110,7 @@ impl Element<'_> {
         Ok(value.as_str().map(str::to_owned))
     }
 
-    async fn act(&self, action: &str, parameters: Value) -> Result<()> {
+    async fn post_action(&self, action: &str, parameters: Value) -> Result<()> {
         self.session.post(&format!("{}/{action}", self.path), parameters).await.map(drop)
     }
 }

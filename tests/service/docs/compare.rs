@@ -39,34 +39,34 @@ static VARIES: LazyLock<Vec<(Regex, &str)>> = LazyLock::new(|| {
 });
 
 /// Returns the correct lines for the page: its own if they match the output.
-pub(crate) fn corrected(page: &[&str], printed: &[&str]) -> Vec<String> {
-    if tells(page, printed) {
+pub(crate) fn corrected_lines(page: &[&str], printed: &[&str]) -> Vec<String> {
+    if matches_output(page, printed) {
         return page.iter().copied().map(str::to_owned).collect();
     }
     let old = page.iter().copied().map(Some).chain(std::iter::repeat(None));
     let lines = printed.iter().zip(old).map(|(&new, old)| match old {
-        Some(old) if old.len() > LEFT_OUT.len_utf8() && is_told_by(new, old) => old,
+        Some(old) if old.len() > LEFT_OUT.len_utf8() && line_matches(new, old) => old,
         _ => new,
     });
     lines.map(str::to_owned).collect()
 }
 
 /// Whether these lines of a page match the output.
-pub(crate) fn tells(page: &[&str], printed: &[&str]) -> bool {
+pub(crate) fn matches_output(page: &[&str], printed: &[&str]) -> bool {
     match page {
         [] => printed.is_empty(),
         [first, rest @ ..] if first.trim().chars().eq([LEFT_OUT]) => {
-            (0..=printed.len()).any(|skipped| tells(rest, &printed[skipped..]))
+            (0..=printed.len()).any(|skipped| matches_output(rest, &printed[skipped..]))
         }
         [first, rest @ ..] => match printed {
             [] => false,
-            [line, lines @ ..] => is_told_by(line, first) && tells(rest, lines),
+            [line, lines @ ..] => line_matches(line, first) && matches_output(rest, lines),
         },
     }
 }
 
-fn is_told_by(printed: &str, page: &str) -> bool {
-    let (printed, page) = (without_what_varies(printed), without_what_varies(page));
+fn line_matches(printed: &str, page: &str) -> bool {
+    let (printed, page) = (normalize(printed), normalize(page));
     let mut pieces = page.split(LEFT_OUT);
     let first = pieces.next().unwrap_or_default();
     let Some(mut left) = printed.strip_prefix(first) else { return false };
@@ -84,7 +84,7 @@ fn is_told_by(printed: &str, page: &str) -> bool {
     true
 }
 
-fn without_what_varies(line: &str) -> Cow<'_, str> {
+fn normalize(line: &str) -> Cow<'_, str> {
     let mut line = Cow::Borrowed(line);
     for (rule, word) in VARIES.iter() {
         if let Cow::Owned(changed) = rule.replace_all(&line, *word) {

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use regex::Regex;
 
-use super::root;
+use super::repo_root;
 use crate::real::Result;
 
 const MEASURED: &str = "docs/benchmarks.md";
@@ -15,12 +15,12 @@ const HEADLINE: &str = "README.md";
 
 /// Fails if another page repeats a figure.
 pub(crate) fn check(pages: &[PathBuf]) -> Result<()> {
-    let measured = figures(&read_to_string(root().join(MEASURED))?);
+    let measured = extract_figures(&read_to_string(repo_root().join(MEASURED))?);
     let others =
         pages.iter().filter(|page| ![MEASURED, HEADLINE].map(Path::new).contains(&page.as_path()));
     let mut wrong = Vec::new();
     for page in others {
-        let repeated = &figures(&read_to_string(root().join(page))?) & &measured;
+        let repeated = &extract_figures(&read_to_string(repo_root().join(page))?) & &measured;
         wrong.extend(
             repeated.iter().map(|it| format!("{}: {it} stands in {MEASURED}", page.display())),
         );
@@ -30,7 +30,7 @@ pub(crate) fn check(pages: &[PathBuf]) -> Result<()> {
 
 /// The numbers such as 14,270 in a text. Round numbers and powers of two are limits, not
 /// measurements.
-fn figures(text: &str) -> BTreeSet<u64> {
+fn extract_figures(text: &str) -> BTreeSet<u64> {
     let number = Regex::new(r"\b\d{1,3}(,\d{3})+\b").expect("it is one");
     let numbers = number.find_iter(text).filter_map(|it| it.as_str().replace(',', "").parse().ok());
     let is_round = |number: &u64| number.to_string().trim_end_matches('0').len() <= 2;

@@ -8,16 +8,17 @@ use std::sync::LazyLock;
 
 use regex::Regex;
 
-use super::root;
+use super::repo_root;
 use crate::real::Result;
 
 const BOOK: &str = "docs";
 
-static LINK: LazyLock<Regex> = LazyLock::new(|| rule(r"\]\(([^)\s]+)\)"));
-static FILE: LazyLock<Regex> = LazyLock::new(|| rule(r"(?ms)^```\w+ (files/\S+)\n(.*?)^```$"));
-static CODE: LazyLock<Regex> = LazyLock::new(|| rule(r"(?ms)^```.*?^```$|`[^`\n]+`"));
+static LINK: LazyLock<Regex> = LazyLock::new(|| compile_regex(r"\]\(([^)\s]+)\)"));
+static FILE: LazyLock<Regex> =
+    LazyLock::new(|| compile_regex(r"(?ms)^```\w+ (files/\S+)\n(.*?)^```$"));
+static CODE: LazyLock<Regex> = LazyLock::new(|| compile_regex(r"(?ms)^```.*?^```$|`[^`\n]+`"));
 
-fn rule(text: &str) -> Regex {
+fn compile_regex(text: &str) -> Regex {
     Regex::new(text).expect("it is one")
 }
 
@@ -25,8 +26,8 @@ fn rule(text: &str) -> Regex {
 pub(crate) fn check(pages: &[PathBuf]) -> Result<()> {
     let mut wrong = Vec::new();
     for page in pages {
-        let text = read_to_string(root().join(page))?;
-        wrong.extend(wrong_files(page, &text));
+        let text = read_to_string(repo_root().join(page))?;
+        wrong.extend(mismatched_file_blocks(page, &text));
         let is_in_book = page.starts_with(BOOK);
         if is_in_book && (text.contains("\n```sh") || text.contains("\n```bash")) {
             wrong.push(format!(
@@ -35,12 +36,12 @@ pub(crate) fn check(pages: &[PathBuf]) -> Result<()> {
             ));
         }
         for link in LINK.captures_iter(&CODE.replace_all(&text, "")) {
-            if let Err(why) = follow(page, &link[1]) {
+            if let Err(why) = check_link(page, &link[1]) {
                 wrong.push(format!("{}: {}: {why}", page.display(), &link[1]));
             }
         }
     }
-    let summary = read_to_string(root().join(BOOK).join("SUMMARY.md"))?;
+    let summary = read_to_string(repo_root().join(BOOK).join("SUMMARY.md"))?;
     let listed: BTreeSet<PathBuf> =
         LINK.captures_iter(&summary).map(|link| Path::new(BOOK).join(&link[1])).collect();
     let unlisted = pages.iter().filter(|page| page.starts_with(BOOK) && !listed.contains(*page));
@@ -54,10 +55,12 @@ pub(crate) fn check(pages: &[PathBuf]) -> Result<()> {
 
 /// Returns the blocks that name a file, as in ```` ```toml files/node.toml ````, but differ from
 /// it.
-fn wrong_files(page: &Path, text: &str) -> Vec<String> {
-    let blocks = FILE.captures_iter(text).map(|block| (beside(page, &block[1]), block));
+fn mismatched_file_blocks(page: &Path, text: &str) -> Vec<String> {
+    let blocks = FILE.captures_iter(text).map(|block| (resolve_relative(page, &block[1]), block));
     let differs = blocks.filter(|(file, block)| {
-        read_to_string(root().join(file)).is_ok_and(|it| it.trim_end() == block[2].trim_end()).not()
+        read_to_string(repo_root().join(file))
+            .is_ok_and(|it| it.trim_end() == block[2].trim_end())
+            .not()
     });
     differs
         .map(|(file, _)| format!("{}: shows {} otherwise", page.display(), file.display()))
@@ -65,18 +68,19 @@ fn wrong_files(page: &Path, text: &str) -> Vec<String> {
 }
 
 /// Checks that the target of a link exists.
-fn follow(page: &Path, link: &str) -> Result<()> {
+fn check_link(page: &Path, link: &str) -> Result<()> {
     let (file, place) = link.split_once('#').unwrap_or((link, ""));
     // Links to other sites are not checked.
     if file.contains(':') {
         return Ok(());
     }
-    let file = if file.is_empty() { page.to_owned() } else { beside(page, file) };
-    if !root().join(&file).exists() {
+    let file = if file.is_empty() { page.to_owned() } else { resolve_relative(page, file) };
+    if !repo_root().join(&file).exists() {
         return Err("there is no such file".into());
     }
     if place.is_empty()
-        || headings(&read_to_string(root().join(&file))?).any(|heading| heading == place)
+        || heading_anchors(&read_to_string(repo_root().join(&file))?)
+            .any(|heading| heading == place)
     {
         return Ok(());
     }
@@ -84,7 +88,7 @@ fn follow(page: &Path, link: &str) -> Result<()> {
 }
 
 /// The anchors of all headings.
-fn headings(text: &str) -> impl Iterator<Item = String> {
+fn heading_anchors(text: &str) -> impl Iterator<Item = String> {
     let titles = text.lines().filter(|line| line.starts_with('#'));
     titles.map(|line| {
         let title = line.trim_start_matches('#').trim().to_lowercase();
@@ -95,7 +99,7 @@ fn headings(text: &str) -> impl Iterator<Item = String> {
 }
 
 /// Resolves a relative path from the directory of a page.
-fn beside(page: &Path, name: &str) -> PathBuf {
+fn resolve_relative(page: &Path, name: &str) -> PathBuf {
     let mut path = page.parent().unwrap_or(Path::new("")).to_owned();
     for part in Path::new(name).components() {
         match part {

@@ -11,7 +11,7 @@ use regex::Regex;
 use serde_json::Value;
 use yaml_rust2::{Yaml, YamlLoader};
 
-use super::root;
+use super::repo_root;
 use crate::real::Result;
 use crate::real::client::{Client, Vote};
 use crate::real::cluster::Cluster;
@@ -28,11 +28,11 @@ const ELSEWHERE: [&str; 3] = [
 ];
 
 /// The timeout for nodes to compare their states, which some metrics need.
-const PATIENCE: Duration = Duration::from_secs(30);
+const METRICS_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(crate) fn check() -> Result<()> {
     let mut asked = BTreeSet::new();
-    for question in alerts()?.iter().chain(&panels()?) {
+    for question in alert_expressions()?.iter().chain(&panel_expressions()?) {
         asked.extend(metrics_of(question)?);
     }
     asked.retain(|name| !ELSEWHERE.contains(&name.as_str()));
@@ -45,13 +45,13 @@ pub(crate) fn check() -> Result<()> {
         let cluster = Cluster::start(keep.path()).await?;
         let client = Client::new();
         let vote = Vote { player: "alice".to_owned(), score: 1, key: None };
-        client.vote(cluster.address(), &vote).await?;
+        client.add_score(cluster.address(), &vote).await?;
         client.score(cluster.address(), "alice", "10s").await?;
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + METRICS_TIMEOUT;
         loop {
-            let mut told = client.text(cluster.address(), "/lb/metrics").await?;
+            let mut told = client.get_text(cluster.address(), "/lb/metrics").await?;
             for id in cluster.ids() {
-                told += &client.text(cluster.address_of(id), "/metrics").await?;
+                told += &client.get_text(cluster.address_of(id), "/metrics").await?;
             }
             let names: BTreeSet<&str> =
                 told.lines().filter_map(|line| line.split(['{', ' ']).next()).collect();
@@ -69,10 +69,10 @@ pub(crate) fn check() -> Result<()> {
 }
 
 /// Runs the alerts on made-up metrics. Ignored without `promtool`, which comes with Prometheus.
-pub(crate) fn alerts_fire() -> Trial {
+pub(crate) fn promtool_trial() -> Trial {
     let promtool = || Command::new("promtool");
-    let trial = Trial::test("docs::alerts_with_their_faults_fire", move || {
-        let cases = root().join("tests/service/docs/alerts.yml");
+    let trial = Trial::test("docs::alerts_fire_on_simulated_faults", move || {
+        let cases = repo_root().join("tests/service/docs/alerts.yml");
         let output = promtool().args(["test", "rules"]).arg(cases).output()?;
         let said = String::from_utf8([output.stdout, output.stderr].concat())?;
         if output.status.success() { Ok(()) } else { Err(said.into()) }
@@ -81,8 +81,8 @@ pub(crate) fn alerts_fire() -> Trial {
 }
 
 /// The expressions of the alerts.
-fn alerts() -> Result<Vec<String>> {
-    let file = YamlLoader::load_from_str(&read_to_string(root().join(ALERTS))?)?;
+fn alert_expressions() -> Result<Vec<String>> {
+    let file = YamlLoader::load_from_str(&read_to_string(repo_root().join(ALERTS))?)?;
     let groups = file.first().and_then(|file| file["groups"].as_vec()).ok_or("no groups")?;
     let rules = groups.iter().filter_map(|group| group["rules"].as_vec()).flatten();
     rules
@@ -100,8 +100,8 @@ fn alerts() -> Result<Vec<String>> {
 }
 
 /// The expressions of the panels.
-fn panels() -> Result<Vec<String>> {
-    let dashboard: Value = serde_json::from_str(&read_to_string(root().join(DASHBOARD))?)?;
+fn panel_expressions() -> Result<Vec<String>> {
+    let dashboard: Value = serde_json::from_str(&read_to_string(repo_root().join(DASHBOARD))?)?;
     let panels = dashboard["panels"].as_array().ok_or("no panels")?;
     let targets = panels.iter().filter_map(|panel| panel["targets"].as_array()).flatten();
     targets.map(|target| Ok(target["expr"].as_str().ok_or("no question")?.to_owned())).collect()

@@ -5,7 +5,7 @@ use std::fmt::{self, Write as _};
 
 use clap::{Arg, Command};
 
-use super::{UPDATE, root};
+use super::{UPDATE, repo_root};
 use crate::real::Result;
 
 const PAGE: &str = "docs/commands.md";
@@ -27,7 +27,7 @@ const SHARED_FROM: usize = 2;
 
 /// Checks that the page is up to date, or updates it on request.
 pub(crate) fn check() -> Result<()> {
-    let (page, path) = (page()?, root().join(PAGE));
+    let (page, path) = (render_page()?, repo_root().join(PAGE));
     if std::env::var_os(UPDATE).is_some() {
         std::fs::write(&path, &page)?;
     }
@@ -38,26 +38,27 @@ pub(crate) fn check() -> Result<()> {
         .into())
 }
 
-fn page() -> Result<String, fmt::Error> {
+fn render_page() -> Result<String, fmt::Error> {
     let mut root = leaderboard_app::cli::command().disable_help_subcommand(true);
     root.build();
     let mut commands = Vec::new();
-    collect(&root, "", &mut commands);
+    collect_commands(&root, "", &mut commands);
     let mut count: BTreeMap<String, usize> = BTreeMap::new();
     for arg in commands.iter().flat_map(|(_, command)| options(command)) {
         if arg.get_long().is_some() {
-            *count.entry(row(arg)).or_default() += 1;
+            *count.entry(option_row(arg)).or_default() += 1;
         }
     }
     let everywhere = commands.len();
-    let is_shared = |arg: &Arg| count.get(&row(arg)).is_some_and(|count| *count >= SHARED_FROM);
+    let is_shared =
+        |arg: &Arg| count.get(&option_row(arg)).is_some_and(|count| *count >= SHARED_FROM);
 
     let mut page = HEAD.to_owned();
     let shared = count.iter().filter(|(_, count)| **count >= SHARED_FROM);
     let shared: String = shared.map(|(row, _)| row.as_str()).collect();
     write!(page, "## Shared options\n\n{TABLE}{shared}")?;
     for (name, command) in commands {
-        write!(page, "\n## {name}\n\n{}.\n", text(command.get_about()))?;
+        write!(page, "\n## {name}\n\n{}.\n", help_text(command.get_about()))?;
         if command.has_subcommands() {
             continue;
         }
@@ -65,11 +66,11 @@ fn page() -> Result<String, fmt::Error> {
         write!(page, "\n```text\n{}\n```\n", usage.trim_start_matches("Usage: "))?;
         let (shared, own): (Vec<_>, Vec<_>) = options(command).partition(|arg| is_shared(arg));
         if !own.is_empty() {
-            let rows: String = own.into_iter().map(row).collect();
+            let rows: String = own.into_iter().map(option_row).collect();
             write!(page, "\n{TABLE}{rows}")?;
         }
         let name = |arg: &&Arg| arg.get_long().map(|name| format!("`--{name}`"));
-        let shared = shared.iter().filter(|arg| count[&row(arg)] < everywhere);
+        let shared = shared.iter().filter(|arg| count[&option_row(arg)] < everywhere);
         let shared: Vec<String> = shared.filter_map(name).collect();
         if !shared.is_empty() {
             write!(page, "\n[Shared options](#shared-options): {}.\n", shared.join(", "))?;
@@ -82,11 +83,11 @@ fn page() -> Result<String, fmt::Error> {
 }
 
 /// Lists all commands, each before its subcommands.
-fn collect<'c>(command: &'c Command, path: &str, found: &mut Vec<(String, &'c Command)>) {
+fn collect_commands<'c>(command: &'c Command, path: &str, found: &mut Vec<(String, &'c Command)>) {
     for inner in command.get_subcommands() {
         let name = format!("{path}{}", inner.get_name());
         found.push((name.clone(), inner));
-        collect(inner, &format!("{name} "), found);
+        collect_commands(inner, &format!("{name} "), found);
     }
 }
 
@@ -96,8 +97,8 @@ fn options(command: &Command) -> impl Iterator<Item = &Arg> {
 }
 
 /// The row of an option in a table: its syntax and its meaning.
-fn row(arg: &Arg) -> String {
-    let mut about = vec![text(arg.get_help())];
+fn option_row(arg: &Arg) -> String {
+    let mut about = vec![help_text(arg.get_help())];
     if arg.get_action().takes_values() {
         let choices = arg.get_possible_values();
         let choices: Vec<_> = choices.iter().map(|it| format!("`{}`", it.get_name())).collect();
@@ -108,11 +109,11 @@ fn row(arg: &Arg) -> String {
     }
     about.extend(arg.get_env().map(|it| format!("Variable: `{}`", it.to_string_lossy())));
     let about = about.join(". ").replace('|', "\\|").replace('<', "&lt;");
-    format!("| `{}` | {about} |\n", spelled(arg))
+    format!("| `{}` | {about} |\n", option_syntax(arg))
 }
 
 /// The syntax of an option: `-o, --output <FORMAT>`, or `<FILE>`.
-fn spelled(arg: &Arg) -> String {
+fn option_syntax(arg: &Arg) -> String {
     let short = arg.get_short().map(|short| format!("-{short}"));
     let long = arg.get_long().map(|long| format!("--{long}"));
     let names: Vec<String> = short.into_iter().chain(long).collect();
@@ -121,6 +122,6 @@ fn spelled(arg: &Arg) -> String {
     [names.join(", "), values.join(" ")].join(" ").trim().to_owned()
 }
 
-fn text(help: Option<&clap::builder::StyledStr>) -> String {
+fn help_text(help: Option<&clap::builder::StyledStr>) -> String {
     help.map(ToString::to_string).unwrap_or_default()
 }

@@ -7,9 +7,9 @@ use std::time::{Duration, Instant};
 use similar::TextDiff;
 
 use super::UPDATE;
-use super::compare::{corrected, tells};
-use super::shell::{Done, Shell};
-use super::transcript::{Command, blocks};
+use super::compare::{corrected_lines, matches_output};
+use super::shell::{CommandOutput, Shell};
+use super::transcript::{Command, parse_blocks};
 use crate::real::Result;
 use crate::real::client::Client;
 use crate::real::cluster::Cluster;
@@ -18,7 +18,7 @@ use crate::real::cluster::Cluster;
 const INTERRUPT: &str = "^C";
 
 /// The timeout for the election of a leader.
-const PATIENCE: Duration = Duration::from_secs(30);
+const LEADER_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The ports of this cluster. Pages show those of `leaderboard cluster`: 8080 to 8089 for HTTP, 7080
 /// to 7089 for Raft. These have as many digits, so that tables look the same.
@@ -28,12 +28,12 @@ struct Ports {
 }
 
 /// Tests a page, or corrects it.
-pub(crate) fn page(path: &Path) -> Result<()> {
+pub(crate) fn check_page(path: &Path) -> Result<()> {
     let page = std::fs::read_to_string(path)?;
     let home = tempfile::tempdir()?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let (_cluster, ports) = runtime.block_on(start(home.path()))?;
-    let nodes = ports.real("127.0.0.1:8081,127.0.0.1:8082,127.0.0.1:8083");
+    let nodes = ports.to_real("127.0.0.1:8081,127.0.0.1:8082,127.0.0.1:8083");
     let work = home.path().join("work");
     std::fs::create_dir(&work)?;
     let mut shell = Shell::start(&work, &nodes)?;
@@ -41,13 +41,13 @@ pub(crate) fn page(path: &Path) -> Result<()> {
     let lines: Vec<&str> = page.lines().collect();
     let mut new: Vec<String> = Vec::new();
     let mut copied = 0;
-    for block in blocks(&page).iter().filter(|block| block.not_run.is_none()) {
+    for block in parse_blocks(&page).iter().filter(|block| block.not_run.is_none()) {
         for (at, command) in block.commands.iter().enumerate() {
             let old = &lines[command.output.clone()];
             let done = run(&mut shell, &ports, command, old)?;
             let next = block.commands.get(at + 1).map(|next| next.text.as_str());
             if done.exit_code != 0 && next != Some("echo $?") && old.last() != Some(&INTERRUPT) {
-                let (line, Done { printed, exit_code }) = (command.line, done);
+                let (line, CommandOutput { printed, exit_code }) = (command.line, done);
                 return Err(format!(
                     "{}:{line}: it ends with {exit_code}; if that is right, let `$ echo $?` follow\n{printed}",
                     path.display()
@@ -55,7 +55,7 @@ pub(crate) fn page(path: &Path) -> Result<()> {
                 .into());
             }
             new.extend(lines[copied..command.output.start].iter().copied().map(str::to_owned));
-            new.extend(corrected(old, &done.printed.trim_end().lines().collect::<Vec<_>>()));
+            new.extend(corrected_lines(old, &done.printed.trim_end().lines().collect::<Vec<_>>()));
             copied = command.output.end;
         }
     }
@@ -76,30 +76,30 @@ pub(crate) fn page(path: &Path) -> Result<()> {
 }
 
 /// Runs a command. Returns its output with the ports that pages show.
-fn run(shell: &mut Shell, ports: &Ports, command: &Command, old: &[&str]) -> Result<Done> {
-    let text = ports.real(&command.text);
+fn run(shell: &mut Shell, ports: &Ports, command: &Command, old: &[&str]) -> Result<CommandOutput> {
+    let text = ports.to_real(&command.text);
     let Some((&INTERRUPT, until)) = old.split_last() else {
         let done = shell.run(&text, None)?;
-        return Ok(Done { printed: ports.told(&done.printed), ..done });
+        return Ok(CommandOutput { printed: ports.to_documented(&done.printed), ..done });
     };
     let is_enough = |printed: &str| {
         // If the page has no output yet, the first output is enough.
         if until.is_empty() {
             return !printed.is_empty();
         }
-        enough(until, &ports.told(printed)).is_some()
+        matching_prefix(until, &ports.to_documented(printed)).is_some()
     };
     let done = shell.run(&text, Some(&is_enough))?;
-    let printed = ports.told(&done.printed);
-    let printed = enough(until, &printed).unwrap_or_else(|| printed.trim_end().to_owned());
-    Ok(Done { printed: format!("{printed}\n{INTERRUPT}"), ..done })
+    let printed = ports.to_documented(&done.printed);
+    let printed = matching_prefix(until, &printed).unwrap_or_else(|| printed.trim_end().to_owned());
+    Ok(CommandOutput { printed: format!("{printed}\n{INTERRUPT}"), ..done })
 }
 
 /// Returns the first lines of the output that match the whole page. More may come before Ctrl-C
 /// takes effect.
-fn enough(page: &[&str], printed: &str) -> Option<String> {
+fn matching_prefix(page: &[&str], printed: &str) -> Option<String> {
     let printed: Vec<&str> = printed.trim_end().lines().collect();
-    let count = (1..=printed.len()).find(|&count| tells(page, &printed[..count]))?;
+    let count = (1..=printed.len()).find(|&count| matches_output(page, &printed[..count]))?;
     Some(printed[..count].join("\n"))
 }
 
@@ -113,10 +113,10 @@ async fn start(keep: &Path) -> Result<(Cluster, Ports)> {
     while let (Some(http), Some(raft)) = (tens.next(), tens.next()) {
         let nodes = |ten: u16| [ten + 1, ten + 2, ten + 3].map(address);
         let balancer = address(http);
-        let started = Cluster::start_on(keep, &nodes(http), &nodes(raft), balancer).await?;
+        let started = Cluster::try_start_at(keep, &nodes(http), &nodes(raft), balancer).await?;
         let Some(cluster) = started else { continue };
         // Transcripts begin when all nodes know a leader.
-        let (client, deadline) = (Client::new(), Instant::now() + PATIENCE);
+        let (client, deadline) = (Client::new(), Instant::now() + LEADER_TIMEOUT);
         for id in cluster.ids() {
             while let Err(why) = client.get(cluster.address_of(id), "/readyz").await {
                 if Instant::now() > deadline {
@@ -131,12 +131,12 @@ async fn start(keep: &Path) -> Result<(Cluster, Ports)> {
 
 impl Ports {
     /// Replaces the ports of the page by the real ones.
-    fn real(&self, text: &str) -> String {
+    fn to_real(&self, text: &str) -> String {
         self.pairs().fold(text.to_owned(), |text, (told, real)| text.replace(&told, &real))
     }
 
     /// Replaces the real ports by those of the page.
-    fn told(&self, text: &str) -> String {
+    fn to_documented(&self, text: &str) -> String {
         self.pairs().fold(text.to_owned(), |text, (told, real)| text.replace(&real, &told))
     }
 

@@ -14,7 +14,7 @@ use crate::real::Result;
 use crate::real::cluster::RUN_LEADERBOARD;
 
 /// The timeout for one command.
-const PATIENCE: Duration = Duration::from_secs(30);
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(30);
 const POLL: Duration = Duration::from_millis(5);
 
 /// This character encloses the exit code after the output of a command.
@@ -30,7 +30,7 @@ pub(crate) struct Shell {
 }
 
 /// The result of a command.
-pub(crate) struct Done {
+pub(crate) struct CommandOutput {
     pub(crate) printed: String,
     pub(crate) exit_code: i32,
 }
@@ -64,7 +64,7 @@ impl Shell {
             .stderr(to);
         let mut shell = Self { sh: command.spawn()?, output, seen: 0 };
         // The shell must survive the signal that ends a command.
-        shell.type_in("trap 'kill -KILL 0' EXIT; trap : TERM\n")?;
+        shell.send_line("trap 'kill -KILL 0' EXIT; trap : TERM\n")?;
         Ok(shell)
     }
 
@@ -74,11 +74,11 @@ impl Shell {
         &mut self,
         command: &str,
         is_enough: Option<&dyn Fn(&str) -> bool>,
-    ) -> Result<Done> {
-        self.type_in(&format!(
+    ) -> Result<CommandOutput> {
+        self.send_line(&format!(
             "{{ {command}\n}} </dev/null\ns=$?; printf '\\036%s\\036' $s; (exit $s)\n"
         ))?;
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + COMMAND_TIMEOUT;
         let mut is_interrupted = false;
         loop {
             let output = fs::read(&self.output)?;
@@ -87,7 +87,7 @@ impl Shell {
                 self.seen = output.len();
                 // A terminal shows no byte order mark.
                 let printed = printed.replace('\u{feff}', "");
-                return Ok(Done { printed, exit_code: exit_code.parse()? });
+                return Ok(CommandOutput { printed, exit_code: exit_code.parse()? });
             }
             if Instant::now() > deadline {
                 return Err(format!("`{command}` does not end. So far: {new}").into());
@@ -101,7 +101,7 @@ impl Shell {
         }
     }
 
-    fn type_in(&mut self, line: &str) -> Result<()> {
+    fn send_line(&mut self, line: &str) -> Result<()> {
         let input = self.sh.stdin.as_mut().ok_or("its input is closed")?;
         Ok(input.write_all(line.as_bytes())?)
     }

@@ -23,7 +23,7 @@ pub(crate) struct Command {
 }
 
 /// The transcripts of a page.
-pub(crate) fn blocks(page: &str) -> Vec<Block> {
+pub(crate) fn parse_blocks(page: &str) -> Vec<Block> {
     let lines: Vec<&str> = page.lines().collect();
     let mut blocks = Vec::new();
     let mut at = 0;
@@ -38,7 +38,7 @@ pub(crate) fn blocks(page: &str) -> Vec<Block> {
         if let Some(mark) = info.strip_prefix("console") {
             let not_run =
                 mark.strip_prefix(" not-run").map(|why| why.trim_matches([':', ' ']).into());
-            let commands = commands(&lines, begin..end);
+            let commands = parse_commands(&lines, begin..end);
             blocks.push(Block { line: at + 1, commands, not_run });
         }
         at = end + 1;
@@ -46,7 +46,7 @@ pub(crate) fn blocks(page: &str) -> Vec<Block> {
     blocks
 }
 
-fn commands(lines: &[&str], block: Range<usize>) -> Vec<Command> {
+fn parse_commands(lines: &[&str], block: Range<usize>) -> Vec<Command> {
     let mut commands: Vec<Command> = Vec::new();
     let mut at = block.start;
     while at < block.end {

@@ -10,7 +10,7 @@ use tokio::task::LocalSet;
 use tokio::time::{Instant, sleep};
 
 use super::load::Load;
-use super::wires::{HERE, Wires};
+use super::netns::{Bridge, HERE};
 use crate::real::Result;
 use crate::real::client::Client;
 use crate::real::cluster::Cluster;
@@ -27,19 +27,19 @@ const ELECTION_TIMEOUT: Duration = Duration::from_millis(300);
 
 /// A cluster in its own networks, with clients.
 pub(crate) struct World {
-    wires: Wires,
+    wires: Bridge,
     cluster: Cluster,
     load: Rc<Load>,
 }
 
 /// Lets clients work, causes `trouble`, and checks that the answers to the clients are
 /// linearizable. All nodes must reach the same state.
-pub(crate) async fn under_load(
+pub(crate) async fn run_under_load(
     keep: &Path,
     trouble: impl AsyncFnOnce(&mut World) -> Result<()>,
 ) -> Result<()> {
-    let wires = Wires::new(NODES)?;
-    let cluster = Cluster::start_at(keep, &wires.networks(), (HERE, 8080).into()).await?;
+    let wires = Bridge::new(NODES)?;
+    let cluster = Cluster::start_in_networks(keep, &wires.networks(), (HERE, 8080).into()).await?;
     let mut doors = vec![cluster.address(); NODES];
     doors.extend(cluster.ids().map(|id| cluster.address_of(id)));
     let clients = LocalSet::new();
@@ -47,69 +47,69 @@ pub(crate) async fn under_load(
     let mut world = World { wires, cluster, load };
     clients
         .run_until(async {
-            world.progress().await?;
+            world.wait_for_progress().await?;
             trouble(&mut world).await?;
-            world.progress().await?;
-            let operations = world.load.judge(tasks).await?;
+            world.wait_for_progress().await?;
+            let operations = world.load.stop_and_check(tasks).await?;
             println!("{operations} operations");
-            world.all_agree().await
+            world.wait_for_convergence().await
         })
         .await
 }
 
 /// The leader has no connection in either direction, as if its cable were pulled.
-pub(crate) async fn the_leader_is_unplugged(world: &mut World) -> Result<()> {
+pub(crate) async fn isolated_leader_is_replaced(world: &mut World) -> Result<()> {
     for _ in 0..2 {
         let leader = world.leader().await?;
         world.wires.unplug(leader)?;
-        world.another_leads(leader).await?;
-        world.progress().await?;
+        world.wait_for_new_leader(leader).await?;
+        world.wait_for_progress().await?;
         world.wires.plug_in(leader)?;
-        world.follows_again(leader).await?;
+        world.wait_for_catch_up(leader).await?;
     }
     Ok(())
 }
 
 /// Clients reach the leader, and it hears the other nodes, but they do not hear it.
-pub(crate) async fn the_leader_is_mute(world: &mut World) -> Result<()> {
+pub(crate) async fn leader_unable_to_send_is_replaced(world: &mut World) -> Result<()> {
     let leader = world.leader().await?;
-    for other in others(leader) {
+    for other in other_nodes(leader) {
         world.wires.cut(leader, other)?;
     }
-    world.another_leads(leader).await?;
-    world.progress().await?;
-    for other in others(leader) {
+    world.wait_for_new_leader(leader).await?;
+    world.wait_for_progress().await?;
+    for other in other_nodes(leader) {
         world.wires.heal(leader, other)?;
     }
-    world.follows_again(leader).await
+    world.wait_for_catch_up(leader).await
 }
 
 /// The other nodes hear the leader, but it does not hear them. It must not lead forever without
 /// knowing what is committed.
-pub(crate) async fn the_leader_is_deaf(world: &mut World) -> Result<()> {
+pub(crate) async fn leader_unable_to_receive_is_replaced(world: &mut World) -> Result<()> {
     let leader = world.leader().await?;
-    for other in others(leader) {
+    for other in other_nodes(leader) {
         world.wires.cut(other, leader)?;
     }
-    world.another_leads(leader).await?;
-    world.progress().await?;
-    for other in others(leader) {
+    world.wait_for_new_leader(leader).await?;
+    world.wait_for_progress().await?;
+    for other in other_nodes(leader) {
         world.wires.heal(other, leader)?;
     }
-    world.follows_again(leader).await
+    world.wait_for_catch_up(leader).await
 }
 
 /// The leader and one follower do not reach each other, but the third node reaches both. One
 /// election at most is needed, because either leader has a majority.
-pub(crate) async fn one_link_is_cut(world: &mut World) -> Result<()> {
+pub(crate) async fn one_cut_link_causes_at_most_one_election(world: &mut World) -> Result<()> {
     let leader = world.leader().await?;
-    let cut_off = others(leader)[0];
+    let cut_off = other_nodes(leader)[0];
     let before = world.term().await?;
     world.wires.cut(leader, cut_off)?;
     world.wires.cut(cut_off, leader)?;
     let begin = Instant::now();
     while begin.elapsed() < ELECTION_TIMEOUT * 10 {
-        world.progress().await?;
+        world.wait_for_progress().await?;
     }
     let elections = world.term().await?.saturating_sub(before);
     world.wires.heal(leader, cut_off)?;
@@ -117,13 +117,13 @@ pub(crate) async fn one_link_is_cut(world: &mut World) -> Result<()> {
     if elections > 1 {
         return Err(format!("{elections} elections").into());
     }
-    world.follows_again(cut_off).await
+    world.wait_for_catch_up(cut_off).await
 }
 
 /// The link between the leader and a follower fails and recovers again and again.
-pub(crate) async fn a_link_flaps(world: &mut World) -> Result<()> {
+pub(crate) async fn follower_recovers_from_flapping_link(world: &mut World) -> Result<()> {
     let leader = world.leader().await?;
-    let other = others(leader)[1];
+    let other = other_nodes(leader)[1];
     for _ in 0..8 {
         world.wires.cut(leader, other)?;
         sleep(ELECTION_TIMEOUT).await;
@@ -133,17 +133,17 @@ pub(crate) async fn a_link_flaps(world: &mut World) -> Result<()> {
         world.wires.heal(other, leader)?;
         sleep(ELECTION_TIMEOUT / 4).await;
     }
-    world.follows_again(other).await
+    world.wait_for_catch_up(other).await
 }
 
 /// A follower gets less than is written, for a while. No other node must slow down, and the leader
 /// must not buffer everything for the follower.
-pub(crate) async fn a_follower_has_a_slow_link(world: &mut World) -> Result<()> {
+pub(crate) async fn slow_follower_link_does_not_slow_cluster(world: &mut World) -> Result<()> {
     let leader = world.leader().await?;
-    let slow = others(leader)[0];
-    let doors = [leader, others(leader)[1]].map(|id| world.cluster.address_of(id));
-    world.load.use_doors(doors.to_vec());
-    world.wires.slow_down(slow, "128kbit")?;
+    let slow = other_nodes(leader)[0];
+    let doors = [leader, other_nodes(leader)[1]].map(|id| world.cluster.address_of(id));
+    world.load.set_endpoints(doors.to_vec());
+    world.wires.throttle(slow, "128kbit")?;
     let (term, memory) = (world.term().await?, world.cluster.memory_of(leader)?);
     let begin = Instant::now();
     // On a busy machine the votes alone do not fill the link. This batch takes it four seconds.
@@ -154,7 +154,7 @@ pub(crate) async fn a_follower_has_a_slow_link(world: &mut World) -> Result<()> 
         if !status.is_success() {
             return Err(format!("{status} to a batch: {body}").into());
         }
-        world.progress().await?;
+        world.wait_for_progress().await?;
     }
     let lag = world.lag_of(slow, leader).await?;
     let grown = world.cluster.memory_of(leader)?.saturating_sub(memory);
@@ -168,14 +168,14 @@ pub(crate) async fn a_follower_has_a_slow_link(world: &mut World) -> Result<()> 
     if grown > MEMORY_MAX {
         return Err(format!("the leader took {grown} bytes more").into());
     }
-    world.wires.speed_up(slow)?;
+    world.wires.unthrottle(slow)?;
     let caught_up = async || Ok((world.lag_of(slow, leader).await? <= lag / 2).then_some(()));
     eventually("the follower does not catch up", caught_up).await?;
-    world.follows_again(slow).await
+    world.wait_for_catch_up(slow).await
 }
 
 /// Nodes are killed and restarted before they can catch up.
-pub(crate) async fn nodes_are_killed_and_restarted(world: &mut World) -> Result<()> {
+pub(crate) async fn rapid_kills_and_restarts_stay_linearizable(world: &mut World) -> Result<()> {
     let mut dice = fastrand::Rng::with_seed(7);
     for _ in 0..12 {
         let id = dice.usize(1..=NODES);
@@ -189,13 +189,13 @@ pub(crate) async fn nodes_are_killed_and_restarted(world: &mut World) -> Result<
 
 /// The leader is paused for twenty election timeouts and does not notice. It must not answer the
 /// requests that wait for it from its old state.
-pub(crate) async fn the_leader_stands_still(world: &mut World) -> Result<()> {
+pub(crate) async fn paused_leader_serves_no_stale_reads(world: &mut World) -> Result<()> {
     let leader = world.leader().await?;
     let door = world.cluster.address_of(leader);
     world.cluster.pause(leader)?;
     sleep(ELECTION_TIMEOUT * 20).await;
-    world.another_leads(leader).await?;
-    world.progress().await?;
+    world.wait_for_new_leader(leader).await?;
+    world.wait_for_progress().await?;
     // These requests wait at the leader when it continues.
     let load = Rc::clone(&world.load);
     let waiting = tokio::task::spawn_local(async move {
@@ -223,19 +223,19 @@ pub(crate) async fn the_leader_stands_still(world: &mut World) -> Result<()> {
         return Err("no read through the node that stood still was answered".into());
     }
     println!("{answered} of 12 reads through it were answered, ");
-    world.follows_again(leader).await
+    world.wait_for_catch_up(leader).await
 }
 
-fn others(id: usize) -> Vec<usize> {
+fn other_nodes(id: usize) -> Vec<usize> {
     (1..=NODES).filter(|&other| other != id).collect()
 }
 
 impl World {
     /// Waits until more votes are acknowledged and more reads answered.
-    async fn progress(&self) -> Result<()> {
-        let (votes, reads) = self.load.done();
+    async fn wait_for_progress(&self) -> Result<()> {
+        let (votes, reads) = self.load.completed_counts();
         let enough = async || {
-            let (now, reads_now) = self.load.done();
+            let (now, reads_now) = self.load.completed_counts();
             Ok((now >= votes + PROGRESS && reads_now >= reads + PROGRESS / 4).then_some(()))
         };
         eventually("the clients make no progress", enough).await
@@ -254,9 +254,9 @@ impl World {
         eventually("nobody leads", find).await
     }
 
-    async fn another_leads(&self, than: usize) -> Result<()> {
+    async fn wait_for_new_leader(&self, than: usize) -> Result<()> {
         let another = async || {
-            let states = self.states_of(&others(than)).await;
+            let states = self.states_of(&other_nodes(than)).await;
             let leads = |state: &serde_json::Value| state["role"] == "leader";
             Ok(states.iter().any(leads).then_some(()))
         };
@@ -264,9 +264,9 @@ impl World {
     }
 
     /// Waits until a node can serve all committed writes again.
-    async fn follows_again(&self, id: usize) -> Result<()> {
+    async fn wait_for_catch_up(&self, id: usize) -> Result<()> {
         let (client, address) = (Client::new(), self.cluster.address_of(id));
-        let ready = async || Ok(soon(client.get(address, "/readyz")).await);
+        let ready = async || Ok(with_short_timeout(client.get(address, "/readyz")).await);
         eventually("a node does not come back", ready).await.map(drop)
     }
 
@@ -292,13 +292,15 @@ impl World {
         let client = Client::new();
         let mut states = Vec::new();
         for &id in ids {
-            states.extend(soon(client.get(self.cluster.address_of(id), "/v1/cluster")).await);
+            states.extend(
+                with_short_timeout(client.get(self.cluster.address_of(id), "/v1/cluster")).await,
+            );
         }
         states
     }
 
     /// Waits until all nodes have the same index and digest.
-    async fn all_agree(&self) -> Result<()> {
+    async fn wait_for_convergence(&self) -> Result<()> {
         let same = async || {
             let states = self.states().await;
             let is_same = |state: &serde_json::Value| {
@@ -311,7 +313,7 @@ impl World {
 }
 
 /// The answer, if it comes within half a second.
-async fn soon<T>(answer: impl Future<Output = Result<T>>) -> Option<T> {
+async fn with_short_timeout<T>(answer: impl Future<Output = Result<T>>) -> Option<T> {
     tokio::time::timeout(Duration::from_millis(500), answer).await.ok()?.ok()
 }
 
@@ -321,6 +323,6 @@ async fn eventually<T>(otherwise: &str, done: impl AsyncFn() -> Result<Option<T>
         if let Some(done) = done().await? {
             return Ok(done);
         }
-        polling.pause_or(otherwise).await?;
+        polling.sleep_or_fail(otherwise).await?;
     }
 }

@@ -46,31 +46,31 @@ impl Load {
         });
         let client = |number| {
             let load = Rc::clone(&load);
-            clients.spawn_local(async move { load.go_on_asking(number).await })
+            clients.spawn_local(async move { load.run_client(number).await })
         };
         let tasks = (0..CLIENTS).map(client).collect();
         (load, tasks)
     }
 
     /// The numbers of acknowledged votes and answered reads.
-    pub(crate) fn done(&self) -> (u64, u64) {
+    pub(crate) fn completed_counts(&self) -> (u64, u64) {
         (self.acknowledged.get(), self.read.get())
     }
 
     /// Makes all clients use these addresses from now on.
     #[allow(dead_code, reason = "not every test has doors that close")]
-    pub(crate) fn use_doors(&self, doors: Vec<SocketAddr>) {
+    pub(crate) fn set_endpoints(&self, doors: Vec<SocketAddr>) {
         self.doors.replace(doors);
     }
 
-    fn any_door(&self, dice: &mut fastrand::Rng) -> SocketAddr {
+    fn random_endpoint(&self, dice: &mut fastrand::Rng) -> SocketAddr {
         let doors = self.doors.borrow();
         doors[dice.usize(..doors.len())]
     }
 
     /// Ends the clients and checks that their history is linearizable (Herlihy and Wing): one order
     /// of votes and reads must explain all answers. Returns the number of operations.
-    pub(crate) async fn judge(&self, tasks: Vec<JoinHandle<()>>) -> Result<usize> {
+    pub(crate) async fn stop_and_check(&self, tasks: Vec<JoinHandle<()>>) -> Result<usize> {
         self.enough.set(true);
         for task in tasks {
             task.await?;
@@ -93,7 +93,7 @@ impl Load {
         let asked = timeout(ANSWER_MAX, http.score(door, &player, ATTEMPT));
         let Ok(Ok(score)) = asked.await else { return false };
         let answered = Some((self.now(), Answer::Score(score)));
-        self.note(Observed { client, player, call, asked: Asked::Read, answered });
+        self.record(Observed { client, player, call, asked: Asked::Read, answered });
         self.read.set(self.read.get() + 1);
         true
     }
@@ -102,11 +102,11 @@ impl Load {
         u64::try_from(self.begin.elapsed().as_nanos()).expect("a short test")
     }
 
-    fn note(&self, observed: Observed) {
+    fn record(&self, observed: Observed) {
         self.seen.borrow_mut().push(observed);
     }
 
-    async fn go_on_asking(&self, client: u64) {
+    async fn run_client(&self, client: u64) {
         let (http, mut dice) = (Client::new(), fastrand::Rng::with_seed(client));
         for number in 0_u64.. {
             if self.enough.get() {
@@ -114,7 +114,7 @@ impl Load {
             }
             let player = dice.u64(..PLAYERS);
             if dice.u8(..3) == 0 {
-                let door = self.any_door(&mut dice);
+                let door = self.random_endpoint(&mut dice);
                 if !self.read_at(client, &http, door, player).await {
                     sleep(Duration::from_millis(20)).await;
                 }
@@ -122,18 +122,24 @@ impl Load {
                 let key = Some(format!("client-{client}-{number}"));
                 let player = format!("player-{player}");
                 let vote = Vote { player, score: dice.i64(1..1000), key };
-                self.vote(client, &http, &vote, &mut dice).await;
+                self.add_until_acknowledged(client, &http, &vote, &mut dice).await;
             }
         }
     }
 
     /// Repeats a vote at any node until it is acknowledged.
-    async fn vote(&self, client: u64, http: &Client, vote: &Vote, dice: &mut fastrand::Rng) {
+    async fn add_until_acknowledged(
+        &self,
+        client: u64,
+        http: &Client,
+        vote: &Vote,
+        dice: &mut fastrand::Rng,
+    ) {
         let (call, begin) = (self.now(), Instant::now());
         let mut doubtful = false;
         let answer = loop {
-            let door = self.any_door(dice);
-            match timeout(ANSWER_MAX, http.vote_within(door, vote, ATTEMPT)).await {
+            let door = self.random_endpoint(dice);
+            match timeout(ANSWER_MAX, http.add_score_within(door, vote, ATTEMPT)).await {
                 Ok(Ok((Outcome::Acknowledged, Some(score)))) => break Some(Answer::Added(score)),
                 Ok(Ok((Outcome::NotApplied, _))) => {}
                 Ok(_) | Err(_) => doubtful = true,
@@ -148,6 +154,6 @@ impl Load {
         }
         let answered = answer.map(|answer| (self.now(), answer));
         let (player, asked) = (vote.player.clone(), Asked::Add(vote.score));
-        self.note(Observed { client, player, call, asked, answered });
+        self.record(Observed { client, player, call, asked, answered });
     }
 }

@@ -46,7 +46,7 @@ impl Ledger {
         for (player, &acknowledged) in self.totals.borrow().iter() {
             let extra = totals.get(player).copied().unwrap_or_default() - acknowledged;
             let scores = doubtful.get(player).map_or(&[][..], Vec::as_slice);
-            if !is_sum_of_some(scores, extra) {
+            if !is_subset_sum(scores, extra) {
                 let what = if extra < 0 { "lost" } else { "counted twice" };
                 return Err(format!("{player}: {extra} of {acknowledged} {what}").into());
             }
@@ -61,23 +61,23 @@ impl Ledger {
     }
 }
 
-fn is_sum_of_some(scores: &[i64], sum: i64) -> bool {
+fn is_subset_sum(scores: &[i64], sum: i64) -> bool {
     match scores.split_first() {
         None => sum == 0,
-        Some((first, rest)) => is_sum_of_some(rest, sum) || is_sum_of_some(rest, sum - first),
+        Some((first, rest)) => is_subset_sum(rest, sum) || is_subset_sum(rest, sum - first),
     }
 }
 
 /// 32 clients add 6,000 scores through the balancer, half of them with their own keys, while the
 /// leader is killed and restarted three times and a follower once.
-pub(crate) async fn no_acknowledged_score_is_lost_and_none_counts_twice(
+pub(crate) async fn acknowledged_scores_count_once_despite_kills(
     cluster: &mut Cluster,
 ) -> Result<()> {
     let ledger = Rc::new(Ledger::default());
     let clients = LocalSet::new();
     let started = Instant::now();
     let tasks: Vec<_> = (0..CLIENTS)
-        .map(|client| clients.spawn_local(vote_many(cluster.address(), client, ledger.clone())))
+        .map(|client| clients.spawn_local(run_client(cluster.address(), client, ledger.clone())))
         .collect();
     clients
         .run_until(async {
@@ -104,16 +104,16 @@ pub(crate) async fn no_acknowledged_score_is_lost_and_none_counts_twice(
         ledger.unknown.get(),
         ledger.doubtful.borrow().values().map(Vec::len).sum::<usize>(),
     );
-    all_agree(cluster, &ledger).await
+    wait_for_convergence(cluster, &ledger).await
 }
 
 /// Acknowledged votes are on disk, so killing all three nodes with SIGKILL at once loses nothing.
-pub(crate) async fn everything_killed_at_once_comes_back(cluster: &mut Cluster) -> Result<()> {
+pub(crate) async fn killing_all_nodes_loses_no_scores(cluster: &mut Cluster) -> Result<()> {
     let (client, ledger) = (Client::new(), Ledger::default());
     for number in 0..200 {
         let key = Some(format!("before-{number}"));
         let vote = Vote { player: format!("player-{}", number % 7), score: 3, key };
-        vote_until_acknowledged(&client, cluster, &vote, &ledger).await?;
+        add_until_acknowledged(&client, cluster, &vote, &ledger).await?;
     }
     for id in cluster.ids().collect::<Vec<_>>() {
         cluster.kill(id).await?;
@@ -121,33 +121,33 @@ pub(crate) async fn everything_killed_at_once_comes_back(cluster: &mut Cluster) 
     for id in cluster.ids().collect::<Vec<_>>() {
         cluster.restart(id)?;
     }
-    all_agree(cluster, &ledger).await?;
+    wait_for_convergence(cluster, &ledger).await?;
     // The nodes also remember the keys: a retry from before the crash does not count again.
     let key = Some("before-0".to_owned());
     let again = Vote { player: "player-0".to_owned(), score: 3, key };
-    let answered = client.vote(cluster.address(), &again).await?;
+    let answered = client.add_score(cluster.address(), &again).await?;
     if answered != Outcome::Acknowledged {
         return Err(format!("a retry after the restart: {answered:?}").into());
     }
-    all_agree(cluster, &ledger).await
+    wait_for_convergence(cluster, &ledger).await
 }
 
-async fn vote_until_acknowledged(
+async fn add_until_acknowledged(
     client: &Client,
     cluster: &Cluster,
     vote: &Vote,
     ledger: &Ledger,
 ) -> Result<()> {
     let polling = Polling::start();
-    while client.vote(cluster.address(), vote).await? != Outcome::Acknowledged {
-        polling.pause_or(format!("never acknowledged: {vote:?}")).await?;
+    while client.add_score(cluster.address(), vote).await? != Outcome::Acknowledged {
+        polling.sleep_or_fail(format!("never acknowledged: {vote:?}")).await?;
     }
     ledger.acknowledge(vote);
     Ok(())
 }
 
 /// One client's share of the votes. It repeats each one until it is acknowledged, if that is safe.
-async fn vote_many(
+async fn run_client(
     balancer: std::net::SocketAddr,
     client_number: u64,
     ledger: Rc<Ledger>,
@@ -161,7 +161,7 @@ async fn vote_many(
             key: (number % 2 == 0).then(|| format!("client-{client_number}-{number}")),
         };
         loop {
-            match client.vote(balancer, &vote).await? {
+            match client.add_score(balancer, &vote).await? {
                 Outcome::Acknowledged => {
                     ledger.acknowledge(&vote);
                     break;
@@ -186,7 +186,7 @@ async fn vote_many(
 pub(super) async fn wait_until(reached: impl Fn() -> bool) -> Result<()> {
     let polling = Polling::start();
     while !reached() {
-        polling.pause_or("the clients make no progress").await?;
+        polling.sleep_or_fail("the clients make no progress").await?;
     }
     Ok(())
 }
@@ -208,12 +208,12 @@ pub(crate) async fn leader_of(cluster: &Cluster) -> Result<usize> {
         if let Some((_, id)) = leaders.into_iter().max() {
             return Ok(id);
         }
-        polling.pause_or("no node leads").await?;
+        polling.sleep_or_fail("no node leads").await?;
     }
 }
 
 /// Waits until all nodes have the same index and digest. Their totals must match the ledger.
-pub(super) async fn all_agree(cluster: &Cluster, ledger: &Ledger) -> Result<()> {
+pub(super) async fn wait_for_convergence(cluster: &Cluster, ledger: &Ledger) -> Result<()> {
     let client = Client::new();
     let polling = Polling::start();
     loop {
@@ -221,7 +221,7 @@ pub(super) async fn all_agree(cluster: &Cluster, ledger: &Ledger) -> Result<()> 
         if seen.as_ref().is_ok_and(|seen| seen.iter().all(|state| *state == seen[0])) {
             break;
         }
-        polling.pause_or(format!("the nodes do not come to the same state: {seen:?}")).await?;
+        polling.sleep_or_fail(format!("the nodes do not come to the same state: {seen:?}")).await?;
     }
     for id in cluster.ids() {
         let path = "/player_rankings?limit=1000";

@@ -21,55 +21,55 @@ const LIBRARIES: [&str; 3] = [
 
 const ALL: [usize; 3] = [1, 2, 3];
 
-pub(crate) fn library() -> Option<&'static str> {
+pub(crate) fn find_libfaketime() -> Option<&'static str> {
     LIBRARIES.into_iter().find(|library| Path::new(library).exists())
 }
 
 /// A command prefix that sets the wall clock 40 days ahead, but not the monotonic clock.
-fn ahead() -> Vec<String> {
-    let library = format!("LD_PRELOAD={}", library().unwrap_or_default());
+fn clock_ahead_prefix() -> Vec<String> {
+    let library = format!("LD_PRELOAD={}", find_libfaketime().unwrap_or_default());
     ["env", &library, "FAKETIME=+40d", "FAKETIME_DONT_FAKE_MONOTONIC=1"].map(str::to_owned).into()
 }
 
 /// Node 1 has a wrong clock, and leads.
-pub(crate) async fn one_clock_that_is_ahead_moves_no_day(keep: &Path) -> Result<()> {
-    let under = |id| if id == 1 { ahead() } else { Vec::new() };
-    let cluster = Cluster::start_under(keep, ALL.len(), under).await?;
+pub(crate) async fn one_fast_clock_does_not_advance_day(keep: &Path) -> Result<()> {
+    let under = |id| if id == 1 { clock_ahead_prefix() } else { Vec::new() };
+    let cluster = Cluster::start_with_prefix(keep, ALL.len(), under).await?;
     let words = "the clock of node 1 is 40 days ahead of that of most nodes";
-    is_told(&cluster, words).await?;
+    expect_status_failure(&cluster, words).await?;
     cluster.wait_for_log(1, "the nodes' clocks differ").await?;
-    cluster.command(&["transfer", "1"], &ALL).await?;
-    cluster.command(&["boards", "set", "arcade", "--windows", "day"], &ALL).await?;
-    cluster.command(&["submit", "arcade", "ann", "100"], &ALL).await?;
-    is_told(&cluster, words).await?;
+    cluster.run_command(&["transfer", "1"], &ALL).await?;
+    cluster.run_command(&["boards", "set", "arcade", "--windows", "day"], &ALL).await?;
+    cluster.run_command(&["submit", "arcade", "ann", "100"], &ALL).await?;
+    expect_status_failure(&cluster, words).await?;
     assert_eq!(seasons(&cluster).await?, [json!([today()?, true, 1])]);
     Ok(())
 }
 
 /// If all clocks are ahead, no node can notice it.
-pub(crate) async fn days_that_stand_still_are_put_right(keep: &Path) -> Result<()> {
-    let mut cluster = Cluster::start_under(keep, ALL.len(), |_| ahead()).await?;
-    cluster.command(&["status", "--wait", "30s"], &ALL).await?;
-    cluster.command(&["boards", "set", "arcade", "--windows", "day"], &ALL).await?;
-    cluster.command(&["submit", "arcade", "ann", "100"], &ALL).await?;
+pub(crate) async fn reset_time_recovers_from_all_clocks_ahead(keep: &Path) -> Result<()> {
+    let mut cluster = Cluster::start_with_prefix(keep, ALL.len(), |_| clock_ahead_prefix()).await?;
+    cluster.run_command(&["status", "--wait", "30s"], &ALL).await?;
+    cluster.run_command(&["boards", "set", "arcade", "--windows", "day"], &ALL).await?;
+    cluster.run_command(&["submit", "arcade", "ann", "100"], &ALL).await?;
     for id in ALL {
         cluster.stop(id).await?;
     }
     for id in ALL {
         cluster.restart(id)?;
     }
-    is_told(&cluster, "run `leaderboard boards reset-time`").await?;
-    cluster.command(&["submit", "arcade", "bea", "90"], &ALL).await?;
+    expect_status_failure(&cluster, "run `leaderboard boards reset-time`").await?;
+    cluster.run_command(&["submit", "arcade", "bea", "90"], &ALL).await?;
     assert_ne!(seasons(&cluster).await?, [json!([today()?, true, 2])], "it would need no cure");
-    cluster.command(&["boards", "reset-time"], &ALL).await?;
-    cluster.command(&["submit", "arcade", "cat", "80"], &ALL).await?;
+    cluster.run_command(&["boards", "reset-time"], &ALL).await?;
+    cluster.run_command(&["submit", "arcade", "cat", "80"], &ALL).await?;
     assert_eq!(seasons(&cluster).await?, [json!([today()?, true, 3])]);
-    cluster.command(&["status", "--wait", "30s"], &ALL).await
+    cluster.run_command(&["status", "--wait", "30s"], &ALL).await
 }
 
 /// Checks that `leaderboard status` fails with these words.
-async fn is_told(cluster: &Cluster, words: &str) -> Result<()> {
-    match cluster.command(&["status", "--wait", "30s"], &ALL).await {
+async fn expect_status_failure(cluster: &Cluster, words: &str) -> Result<()> {
+    match cluster.run_command(&["status", "--wait", "30s"], &ALL).await {
         Err(said) if said.to_string().contains(words) => Ok(()),
         other => Err(format!("{words:?} is not told, but {other:?}").into()),
     }

@@ -14,7 +14,7 @@ use crate::real::polling::Polling;
 
 /// Node 1 loses its directory first, so it lacks later scores. It is the only node that the command
 /// is told of.
-pub(crate) async fn backup_after_all_directories_are_deleted_has_every_score(
+pub(crate) async fn backup_after_deleting_all_directories_is_complete(
     cluster: &mut Cluster,
     keep: &Path,
 ) -> Result<()> {
@@ -24,8 +24,9 @@ pub(crate) async fn backup_after_all_directories_are_deleted_has_every_score(
     for (players, ids) in [(["a", "b"], &[1][..]), (["c", "d"], &[2, 3])] {
         for player in players {
             let polling = Polling::start();
-            while client.vote(cluster.address(), &vote(player)).await? != Outcome::Acknowledged {
-                polling.pause_or("no acknowledgement").await?;
+            while client.add_score(cluster.address(), &vote(player)).await? != Outcome::Acknowledged
+            {
+                polling.sleep_or_fail("no acknowledgement").await?;
             }
         }
         for &id in ids {
@@ -33,19 +34,20 @@ pub(crate) async fn backup_after_all_directories_are_deleted_has_every_score(
         }
         for &id in ids {
             let (polling, address) = (Polling::start(), cluster.address_of(id));
-            while !client.text(address, "/readyz?level=stale").await?.contains("log_missing") {
-                polling.pause_or("the node does not miss its log").await?;
+            while !client.get_text(address, "/readyz?level=stale").await?.contains("log_missing") {
+                polling.sleep_or_fail("the node does not miss its log").await?;
             }
-            assert_eq!(client.vote(address, &vote("late")).await?, Outcome::NotApplied);
+            assert_eq!(client.add_score(address, &vote("late")).await?, Outcome::NotApplied);
             assert!(cluster.log_of(id)?.contains("save a backup"));
         }
-        let status = cluster.command(&["status"], &[1, 2, 3]).await.expect_err("a log is missing");
+        let status =
+            cluster.run_command(&["status"], &[1, 2, 3]).await.expect_err("a log is missing");
         assert!(status.to_string().contains("the log of node 1 is missing"), "{status}");
     }
-    cluster.command(&["snapshot"], &[2]).await.expect_err("there is no directory");
+    cluster.run_command(&["snapshot"], &[2]).await.expect_err("there is no directory");
 
     let file = keep.join("last.backup");
-    cluster.command(&["backup", "save", &file.to_string_lossy()], &[1]).await?;
+    cluster.run_command(&["backup", "save", &file.to_string_lossy()], &[1]).await?;
     let mut saved = BufReader::new(File::open(file)?);
     Head::read(&mut saved)?;
     assert_eq!(snapshot::check(&mut saved)?.scores, 4);

@@ -17,7 +17,7 @@ use super::chaos::{leader_of, wait_until};
 use crate::real::Result;
 use crate::real::client::Client;
 use crate::real::cluster::Cluster;
-use crate::real::polling::{PATIENCE, Polling};
+use crate::real::polling::{POLL_TIMEOUT, Polling};
 
 const CLIENTS: u64 = 16;
 const REQUESTS: u64 = 1_600;
@@ -28,16 +28,14 @@ const OPERATORS: [&str; 6] = ["best", "latest", "sum", "min", "max", "first"];
 /// The acknowledged requests, by board and log index: the scores and their receipts.
 type Ledger = BTreeMap<(&'static str, u64), (Vec<Value>, Vec<Value>)>;
 
-pub(crate) async fn each_score_counts_once_whatever_a_board_does_with_it(
-    cluster: &mut Cluster,
-) -> Result<()> {
+pub(crate) async fn scores_count_once_on_every_board_kind(cluster: &mut Cluster) -> Result<()> {
     let address = cluster.address();
     for operator in OPERATORS {
         // On some boards low scores are the best, which affects only `best`.
         let order = if operator == "best" { "asc" } else { "desc" };
         let rules = json!({ "operator": operator, "order": order });
         let path = format!("/v1/boards/{operator}");
-        until_answered(&Client::new(), address, "PUT", &path, operator, &rules).await?;
+        write_with_retry(&Client::new(), address, "PUT", &path, operator, &rules).await?;
     }
     let ledger = Rc::new(RefCell::new(Ledger::new()));
     let acknowledged = Rc::new(Cell::new(0));
@@ -60,11 +58,11 @@ pub(crate) async fn each_score_counts_once_whatever_a_board_does_with_it(
         Ok::<_, Box<dyn std::error::Error + Send + Sync>>(())
     };
     clients.run_until(kill).await?;
-    let expected = expected(&ledger.borrow())?;
+    let expected = expected_scores(&ledger.borrow())?;
     for id in cluster.ids() {
         for operator in OPERATORS {
             let path = format!("/v1/boards/{operator}/top?n=1000");
-            let top = client_sees(cluster.address_of(id), &path).await?;
+            let top = get_with_retry(cluster.address_of(id), &path).await?;
             let rows = top.as_array().or_else(|| top["rows"].as_array()).ok_or("no rows")?;
             let scores: BTreeMap<&str, i64> = rows
                 .iter()
@@ -81,8 +79,8 @@ pub(crate) async fn each_score_counts_once_whatever_a_board_does_with_it(
 }
 
 /// Reads a path, and waits if the node has only just restarted.
-async fn client_sees(address: SocketAddr, path: &str) -> Result<Value> {
-    let (client, deadline) = (Client::new(), Instant::now() + PATIENCE);
+async fn get_with_retry(address: SocketAddr, path: &str) -> Result<Value> {
+    let (client, deadline) = (Client::new(), Instant::now() + POLL_TIMEOUT);
     loop {
         match client.get(address, path).await {
             Err(error) if Instant::now() > deadline => return Err(error),
@@ -110,7 +108,7 @@ async fn submit_many(
         let key = format!("{number}-{request}");
         let path = format!("/v1/boards/{board}/scores");
         let body = json!({ "scores": scores });
-        let answer = until_answered(&client, address, "POST", &path, &key, &body).await?;
+        let answer = write_with_retry(&client, address, "POST", &path, &key, &body).await?;
         let results = answer["results"].as_array().ok_or("no results")?;
         let index = results[0]["index"].as_u64().ok_or_else(|| format!("no index: {answer}"))?;
         let entry = (scores, results.clone());
@@ -123,7 +121,7 @@ async fn submit_many(
 }
 
 /// Repeats a request with the same key until it is answered.
-async fn until_answered(
+async fn write_with_retry(
     client: &Client,
     address: SocketAddr,
     method: &str,
@@ -140,15 +138,15 @@ async fn until_answered(
                 if !status.is_server_error() {
                     return Err(failure.into());
                 }
-                polling.pause_or(failure).await?;
+                polling.sleep_or_fail(failure).await?;
             }
-            Err(error) => polling.pause_or(error).await?,
+            Err(error) => polling.sleep_or_fail(error).await?,
         }
     }
 }
 
 /// Computes all scores in the order of the log, and checks each receipt.
-fn expected(ledger: &Ledger) -> Result<BTreeMap<&'static str, BTreeMap<String, i64>>> {
+fn expected_scores(ledger: &Ledger) -> Result<BTreeMap<&'static str, BTreeMap<String, i64>>> {
     let mut boards: BTreeMap<&str, BTreeMap<String, i64>> =
         OPERATORS.iter().map(|operator| (*operator, BTreeMap::new())).collect();
     for ((board, index), (scores, results)) in ledger {

@@ -8,14 +8,14 @@ use std::time::Duration;
 use crate::real::Result;
 use crate::real::client::{Client, Outcome, Vote};
 use crate::real::cluster::Cluster;
-use crate::real::polling::{PATIENCE, Polling};
+use crate::real::polling::{POLL_TIMEOUT, Polling};
 
 /// More than the usual variation of a node's memory, and less than a hundredth of one such message.
 const FLOOD_MEMORY_MAX: u64 = 12 << 20;
 const REFUSED_FOR_SAFETY: i32 = 3;
 
 /// A second node on a running node's directory is refused, and so is another node's identity.
-pub(crate) async fn one_directory_is_for_one_node(
+pub(crate) async fn data_directory_rejects_second_node(
     cluster: &mut Cluster,
     keep: &Path,
 ) -> Result<()> {
@@ -28,22 +28,22 @@ pub(crate) async fn one_directory_is_for_one_node(
     let ended = cluster.run_node(1, cluster.directory_of(2), &log).await?;
     expect_refusal(ended, &log, &["belongs to n2", "not to n1"])?;
 
-    vote(cluster, "still-there").await
+    add_score(cluster, "still-there").await
 }
 
 /// A node whose durable entries are damaged keeps its vote and gets the entries back from the
 /// others. A node whose vote may be lost reports that and does not start.
-pub(crate) async fn a_damaged_log_is_repaired_and_a_lost_vote_refused(
+pub(crate) async fn damaged_log_is_repaired_but_lost_vote_is_fatal(
     cluster: &mut Cluster,
     keep: &Path,
 ) -> Result<()> {
     for number in 0..50 {
-        vote(cluster, &format!("player-{number}")).await?;
+        add_score(cluster, &format!("player-{number}")).await?;
     }
     read_at(cluster, 3).await?;
     cluster.kill(3).await?;
     // This place is after both copies of the header, in entries that were synced long ago.
-    damage(&first_segment(&cluster.directory_of(3))?, 2 * 4096 + 700, 1)?;
+    corrupt_bytes(&first_segment(&cluster.directory_of(3))?, 2 * 4096 + 700, 1)?;
     cluster.restart(3)?;
     cluster.wait_for_log(3, "the log was damaged").await?;
     read_at(cluster, 3).await?;
@@ -52,19 +52,19 @@ pub(crate) async fn a_damaged_log_is_repaired_and_a_lost_vote_refused(
     if rows.as_array().map(Vec::len) != Some(50) {
         return Err(format!("fifty players have a vote each, but node 3 has {rows}").into());
     }
-    stops_limping(cluster, 3).await?;
+    wait_until_repaired(cluster, 3).await?;
 
     cluster.kill(3).await?;
     // Without a valid copy of its header, a segment is unreadable, and this one holds the vote.
-    damage(&first_segment(&cluster.directory_of(3))?, 0, 2 * 4096)?;
+    corrupt_bytes(&first_segment(&cluster.directory_of(3))?, 0, 2 * 4096)?;
     let log = keep.join("damaged.log");
     let ended = cluster.run_node(3, cluster.directory_of(3), &log).await?;
     expect_refusal(ended, &log, &["segment-", "last vote may be lost"])?;
-    vote(cluster, "the-others-go-on").await
+    add_score(cluster, "the-others-go-on").await
 }
 
 /// Changes `count` bytes of a file, from `place` on.
-fn damage(file: &Path, place: usize, count: usize) -> Result<()> {
+fn corrupt_bytes(file: &Path, place: usize, count: usize) -> Result<()> {
     let mut bytes = std::fs::read(file)?;
     bytes[place..place + count].iter_mut().for_each(|byte| *byte ^= 0x40);
     Ok(std::fs::write(file, &bytes)?)
@@ -72,11 +72,11 @@ fn damage(file: &Path, place: usize, count: usize) -> Result<()> {
 
 /// The Raft port refuses garbage and a node of another cluster, with a line in the log. The cluster
 /// continues.
-pub(crate) async fn strangers_on_the_raft_port_change_nothing(
+pub(crate) async fn raft_port_rejects_garbage_and_foreign_nodes(
     cluster: &mut Cluster,
     keep: &Path,
 ) -> Result<()> {
-    vote(cluster, "before").await?;
+    add_score(cluster, "before").await?;
     for garbage in
         [&b"GET / HTTP/1.1\r\n\r\n"[..], &[0xff; 5000], b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0"]
     {
@@ -86,27 +86,29 @@ pub(crate) async fn strangers_on_the_raft_port_change_nothing(
         let _ = stream.write_all(garbage);
     }
     let stranger =
-        cluster.start_stranger(2, &keep.join("stranger-data"), &keep.join("stranger.log"))?;
+        cluster.start_foreign_node(2, &keep.join("stranger-data"), &keep.join("stranger.log"))?;
     cluster.wait_for_log(1, "belongs to the cluster \"strangers\"").await?;
     drop(stranger);
-    vote(cluster, "after").await
+    add_score(cluster, "after").await
 }
 
 /// Thousands of connections send garbage or announce messages of 2 GiB. A node must not keep memory
 /// for them.
-pub(crate) async fn a_flood_of_strangers_takes_no_memory(
+pub(crate) async fn garbage_connection_flood_keeps_memory_bounded(
     cluster: &mut Cluster,
     _keep: &Path,
 ) -> Result<()> {
-    vote(cluster, "before").await?;
+    add_score(cluster, "before").await?;
     let address = cluster.raft_address_of(1);
     let flood = async |times: usize| {
         let flood = move || {
             for _ in 0..times {
-                for nonsense in [&endless_message()[..], &[0xff; 5000], b"GET / HTTP/1.1\r\n\r\n"] {
+                for nonsense in
+                    [&oversized_grpc_call()[..], &[0xff; 5000], b"GET / HTTP/1.1\r\n\r\n"]
+                {
                     let mut stream = TcpStream::connect(address)?;
                     stream.set_write_timeout(Some(Duration::from_secs(5)))?;
-                    stream.set_read_timeout(Some(PATIENCE))?;
+                    stream.set_read_timeout(Some(POLL_TIMEOUT))?;
                     // The node may close the connection before it has read everything or this side
                     // has.
                     let _ = stream.write_all(nonsense);
@@ -126,11 +128,11 @@ pub(crate) async fn a_flood_of_strangers_takes_no_memory(
     if grown > FLOOD_MEMORY_MAX {
         return Err(format!("3000 strangers have cost {grown} bytes").into());
     }
-    vote(cluster, "after").await
+    add_score(cluster, "after").await
 }
 
 /// A gRPC call on its own connection (RFC 9113, RFC 7541) that announces a message of 2 GiB.
-fn endless_message() -> Vec<u8> {
+fn oversized_grpc_call() -> Vec<u8> {
     let frame = |kind: u8, flags: u8, stream: u8, payload: &[u8]| {
         let length = u32::try_from(payload.len()).expect("a few bytes").to_be_bytes();
         [&length[1..], &[kind, flags, 0, 0, 0, stream], payload].concat()
@@ -163,14 +165,14 @@ async fn read_at(cluster: &Cluster, id: usize) -> Result<()> {
     let client = Client::new();
     let polling = Polling::start();
     while let Err(error) = client.get(cluster.address_of(id), "/top_n_scores?n=1").await {
-        polling.pause_or(format!("node {id} cannot be read: {error}")).await?;
+        polling.sleep_or_fail(format!("node {id} cannot be read: {error}")).await?;
     }
     Ok(())
 }
 
 /// Waits until a repaired node reports that it has its entries back. It may have lost more than was
 /// committed.
-async fn stops_limping(cluster: &Cluster, id: usize) -> Result<()> {
+async fn wait_until_repaired(cluster: &Cluster, id: usize) -> Result<()> {
     let client = Client::new();
     let polling = Polling::start();
     loop {
@@ -178,13 +180,13 @@ async fn stops_limping(cluster: &Cluster, id: usize) -> Result<()> {
         if state["log"]["limping"] == false {
             return Ok(());
         }
-        polling.pause_or(format!("it was filled up, and still limps: {state}")).await?;
+        polling.sleep_or_fail(format!("it was filled up, and still limps: {state}")).await?;
     }
 }
 
-async fn vote(cluster: &Cluster, player: &str) -> Result<()> {
+async fn add_score(cluster: &Cluster, player: &str) -> Result<()> {
     let vote = Vote { player: player.to_owned(), score: 1, key: Some(format!("key-{player}")) };
-    match Client::new().vote(cluster.address(), &vote).await? {
+    match Client::new().add_score(cluster.address(), &vote).await? {
         Outcome::Acknowledged => Ok(()),
         other => Err(format!("{vote:?}: {other:?}").into()),
     }

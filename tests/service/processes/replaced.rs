@@ -11,49 +11,49 @@ use crate::networks::load::Load;
 use crate::real::Result;
 use crate::real::client::Client;
 use crate::real::cluster::Cluster;
-use crate::real::polling::PATIENCE;
+use crate::real::polling::POLL_TIMEOUT;
 
 /// New nodes replace all members one after the other, including the leader. The clients' history
 /// must be linearizable, and the new members must reach the same state.
-pub(crate) async fn all_members_are_replaced_one_by_one(
+pub(crate) async fn replacing_all_members_stays_linearizable(
     cluster: &mut Cluster,
     keep: &Path,
 ) -> Result<()> {
     let mut members: Vec<usize> = cluster.ids().collect();
     let clients = LocalSet::new();
-    let (load, tasks) = Load::start(&clients, doors(cluster, &members));
+    let (load, tasks) = Load::start(&clients, http_addresses(cluster, &members));
     clients
         .run_until(async {
             for _ in 0..members.len() {
-                progress(&load).await?;
+                wait_for_progress(&load).await?;
                 let new = cluster.join(&members, keep).await?;
                 let (id, raft) = (new.to_string(), cluster.raft_address_of(new).to_string());
                 let http = cluster.address_of(new).to_string();
-                cluster.command(&["members", "add", &id, &raft, &http], &members).await?;
+                cluster.run_command(&["members", "add", &id, &raft, &http], &members).await?;
                 let old = members.remove(0);
                 members.push(new);
-                load.use_doors(doors(cluster, &members));
-                cluster.command(&["members", "remove", &old.to_string()], &members).await?;
+                load.set_endpoints(http_addresses(cluster, &members));
+                cluster.run_command(&["members", "remove", &old.to_string()], &members).await?;
                 let code = cluster.stop(old).await?;
                 if code != Some(0) {
                     return Err(format!("node {old} ended with {code:?}").into());
                 }
             }
-            progress(&load).await?;
-            println!("{} operations", load.judge(tasks).await?);
-            nodes_agree(cluster, &members).await
+            wait_for_progress(&load).await?;
+            println!("{} operations", load.stop_and_check(tasks).await?);
+            wait_for_equal_digests(cluster, &members).await
         })
         .await
 }
 
 /// The HTTP addresses of these nodes.
-pub(super) fn doors(cluster: &Cluster, members: &[usize]) -> Vec<SocketAddr> {
+pub(super) fn http_addresses(cluster: &Cluster, members: &[usize]) -> Vec<SocketAddr> {
     members.iter().map(|&id| cluster.address_of(id)).collect()
 }
 
-pub(super) async fn progress(load: &Load) -> Result<()> {
-    let (before, deadline) = (load.done(), Instant::now() + PATIENCE);
-    while load.done().0 < before.0 + 200 || load.done().1 < before.1 + 50 {
+pub(super) async fn wait_for_progress(load: &Load) -> Result<()> {
+    let (before, deadline) = (load.completed_counts(), Instant::now() + POLL_TIMEOUT);
+    while load.completed_counts().0 < before.0 + 200 || load.completed_counts().1 < before.1 + 50 {
         if Instant::now() > deadline {
             return Err("the clients make no progress".into());
         }
@@ -63,8 +63,8 @@ pub(super) async fn progress(load: &Load) -> Result<()> {
 }
 
 /// Waits until these nodes have the same state.
-pub(super) async fn nodes_agree(cluster: &Cluster, members: &[usize]) -> Result<()> {
-    let (client, deadline) = (Client::new(), Instant::now() + PATIENCE);
+pub(super) async fn wait_for_equal_digests(cluster: &Cluster, members: &[usize]) -> Result<()> {
+    let (client, deadline) = (Client::new(), Instant::now() + POLL_TIMEOUT);
     loop {
         let mut states = Vec::new();
         for &id in members {

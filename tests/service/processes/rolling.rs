@@ -7,11 +7,11 @@ use std::rc::Rc;
 use tokio::task::{JoinHandle, LocalSet};
 use tokio::time::Instant;
 
-use super::chaos::{Ledger, all_agree, wait_until};
+use super::chaos::{Ledger, wait_for_convergence, wait_until};
 use crate::real::Result;
 use crate::real::client::{Client, Outcome, Vote};
 use crate::real::cluster::Cluster;
-use crate::real::polling::PATIENCE;
+use crate::real::polling::POLL_TIMEOUT;
 
 const CLIENTS: u64 = 16;
 const RESTARTS: usize = 6;
@@ -19,7 +19,7 @@ const RESTARTS: usize = 6;
 /// Every request is acknowledged, although each node in turn gets SIGTERM, ends with exit code 0
 /// and returns. A leader first transfers leadership and answers until the next one leads. The
 /// balancer sends requests that a node does not finish to another one.
-pub(crate) async fn a_rolling_restart_fails_no_request(cluster: &mut Cluster) -> Result<()> {
+pub(crate) async fn rolling_restart_fails_no_request(cluster: &mut Cluster) -> Result<()> {
     let ledger = Rc::new(Ledger::default());
     let enough = Rc::new(Cell::new(false));
     let balancer = cluster.address();
@@ -27,23 +27,23 @@ pub(crate) async fn a_rolling_restart_fails_no_request(cluster: &mut Cluster) ->
     let tasks: Vec<_> = (0..CLIENTS)
         .map(|number| {
             let (ledger, enough) = (Rc::clone(&ledger), Rc::clone(&enough));
-            clients.spawn_local(async move { vote(balancer, number, &ledger, &enough).await })
+            clients.spawn_local(async move { run_client(balancer, number, &ledger, &enough).await })
         })
         .collect();
     clients.run_until(restart_each(cluster, &ledger)).await?;
     enough.set(true);
-    clients.run_until(all_of(tasks)).await?;
-    all_agree(cluster, &ledger).await
+    clients.run_until(join_all(tasks)).await?;
+    wait_for_convergence(cluster, &ledger).await
 }
 
-async fn all_of(tasks: Vec<JoinHandle<Result<()>>>) -> Result<()> {
+async fn join_all(tasks: Vec<JoinHandle<Result<()>>>) -> Result<()> {
     for task in tasks {
         task.await??;
     }
     Ok(())
 }
 
-async fn vote(
+async fn run_client(
     balancer: SocketAddr,
     number: u64,
     ledger: &Ledger,
@@ -54,7 +54,7 @@ async fn vote(
         // The vote has no key of its own, because a client that cannot repeat requests needs them
         // to succeed at once.
         let vote = Vote { player: format!("player-{number}"), score: 1, key: None };
-        match client.vote(balancer, &vote).await? {
+        match client.add_score(balancer, &vote).await? {
             Outcome::Acknowledged => ledger.acknowledge(&vote),
             other => return Err(format!("{other:?} while a node was restarted").into()),
         }
@@ -73,14 +73,14 @@ async fn restart_each(cluster: &mut Cluster, ledger: &Ledger) -> Result<()> {
         // The other nodes continue without it.
         wait_until(|| ledger.acknowledged() >= done + 200).await?;
         cluster.restart(id)?;
-        follows_again(cluster, id).await?;
+        wait_for_rejoin(cluster, id).await?;
     }
     Ok(())
 }
 
 /// Waits until a node knows the leader, so that the next one may stop.
-async fn follows_again(cluster: &Cluster, id: usize) -> Result<()> {
-    let (client, deadline) = (Client::new(), Instant::now() + PATIENCE);
+async fn wait_for_rejoin(cluster: &Cluster, id: usize) -> Result<()> {
+    let (client, deadline) = (Client::new(), Instant::now() + POLL_TIMEOUT);
     while client.get(cluster.address_of(id), "/readyz").await.is_err() {
         if Instant::now() > deadline {
             return Err(format!("node {id} does not come back").into());

@@ -48,13 +48,13 @@ impl Client {
     }
 
     /// Adds a score at a node or balancer.
-    pub(crate) async fn vote(&self, to: SocketAddr, vote: &Vote) -> Result<Outcome> {
-        Ok(self.vote_within(to, vote, "30s").await?.0)
+    pub(crate) async fn add_score(&self, to: SocketAddr, vote: &Vote) -> Result<Outcome> {
+        Ok(self.add_score_within(to, vote, "30s").await?.0)
     }
 
-    /// Like [`Client::vote`] with a timeout. Also returns the player's score if the vote is
+    /// Like [`Client::add_score`] with a timeout. Also returns the player's score if the vote is
     /// acknowledged.
-    pub(crate) async fn vote_within(
+    pub(crate) async fn add_score_within(
         &self,
         to: SocketAddr,
         vote: &Vote,
@@ -109,7 +109,7 @@ impl Client {
 
     /// The text at `path`, with any status.
     #[allow(dead_code, reason = "not every test reads text")]
-    pub(crate) async fn text(&self, from: SocketAddr, path: &str) -> Result<String> {
+    pub(crate) async fn get_text(&self, from: SocketAddr, path: &str) -> Result<String> {
         let request = Request::get(format!("http://{from}{path}")).body(Full::default())?;
         let response = timeout(ANSWER_TIMEOUT, self.http.request(request)).await??;
         let body = response.into_body().collect().await?.to_bytes();

@@ -50,12 +50,12 @@ impl Cluster {
     /// Starts all processes and waits until they answer, so that each node has opened its log.
     /// Their logs are written to `keep`.
     pub(crate) async fn start(keep: &Path) -> Result<Self> {
-        Self::start_under(keep, NODES, |_| Vec::new()).await
+        Self::start_with_prefix(keep, NODES, |_| Vec::new()).await
     }
 
     /// Like [`Cluster::start`] with this many nodes. `under` returns a command prefix for a node,
     /// such as `strace` with its options.
-    pub(crate) async fn start_under(
+    pub(crate) async fn start_with_prefix(
         keep: &Path,
         nodes: usize,
         under: impl Fn(usize) -> Vec<String>,
@@ -71,7 +71,7 @@ impl Cluster {
     /// Like [`Cluster::start`], with each node in its network and the balancer at an address of this
     /// process.
     #[allow(dead_code, reason = "not every test has networks")]
-    pub(crate) async fn start_at(
+    pub(crate) async fn start_in_networks(
         keep: &Path,
         networks: &[Network],
         balancer: SocketAddr,
@@ -81,7 +81,7 @@ impl Cluster {
         let raft: Vec<SocketAddr> =
             networks.iter().map(|network| (network.ip, 7081).into()).collect();
         let under = |id: usize| networks[id - 1].under.clone();
-        let started = Self::start_with(keep, &http, &raft, balancer, &under).await?;
+        let started = Self::spawn_processes(keep, &http, &raft, balancer, &under).await?;
         let mut cluster = started.ok_or("a port is taken in a network of our own")?;
         for (node, network) in cluster.nodes.iter_mut().zip(networks) {
             node.restarted_under.clone_from(&network.under);
@@ -90,13 +90,13 @@ impl Cluster {
     }
 
     /// Like [`Cluster::start`] at these addresses. `None` if one of them was taken.
-    pub(crate) async fn start_on(
+    pub(crate) async fn try_start_at(
         keep: &Path,
         http: &[SocketAddr],
         raft: &[SocketAddr],
         balancer: SocketAddr,
     ) -> Result<Option<Self>> {
-        Self::start_with(keep, http, raft, balancer, &|_| Vec::new()).await
+        Self::spawn_processes(keep, http, raft, balancer, &|_| Vec::new()).await
     }
 
     /// Starts all processes. `None` if a port was taken.
@@ -107,10 +107,10 @@ impl Cluster {
     ) -> Result<Option<Self>> {
         let free = free_addresses(2 * nodes + 1)?;
         let (http, raft, listen) = (&free[..nodes], &free[nodes..2 * nodes], free[2 * nodes]);
-        Self::start_with(keep, http, raft, listen, under).await
+        Self::spawn_processes(keep, http, raft, listen, under).await
     }
 
-    async fn start_with(
+    async fn spawn_processes(
         keep: &Path,
         http: &[SocketAddr],
         raft: &[SocketAddr],
@@ -136,11 +136,11 @@ impl Cluster {
         let mut cluster = Self { nodes, raft: raft.to_vec(), balancer, data };
         let client = Client::new();
         for node in &mut cluster.nodes {
-            if !node.comes_to_answer(&client, "/openapi.json").await? {
+            if !node.wait_until_serving(&client, "/openapi.json").await? {
                 return Ok(None);
             }
         }
-        let answers = cluster.balancer.comes_to_answer(&client, "/lb/status").await?;
+        let answers = cluster.balancer.wait_until_serving(&client, "/lb/status").await?;
         Ok(answers.then_some(cluster))
     }
 
@@ -201,7 +201,7 @@ impl Cluster {
         std::fs::write(&node.log, "")?;
         node.arguments.push("--join".to_owned());
         self.restart(id)?;
-        self.comes_back(id).await
+        self.wait_for_restart(id).await
     }
 
     /// Kills all nodes, and starts them at other addresses, which they tell each other.
@@ -220,13 +220,14 @@ impl Cluster {
         self.raft = raft.to_vec();
         ids.iter().try_for_each(|&id| self.restart(id))?;
         for id in ids {
-            self.comes_back(id).await?;
+            self.wait_for_restart(id).await?;
         }
         Ok(())
     }
 
-    async fn comes_back(&mut self, id: usize) -> Result<()> {
-        let answers = self.nodes[id - 1].comes_to_answer(&Client::new(), "/openapi.json").await?;
+    async fn wait_for_restart(&mut self, id: usize) -> Result<()> {
+        let answers =
+            self.nodes[id - 1].wait_until_serving(&Client::new(), "/openapi.json").await?;
         answers.then_some(()).ok_or_else(|| "its port was taken".into())
     }
 
@@ -259,7 +260,7 @@ impl Cluster {
     }
 
     /// Waits until a node ends by itself, and returns its exit code.
-    pub(crate) async fn wait_for_end(&mut self, id: usize) -> Result<Option<i32>> {
+    pub(crate) async fn wait_for_exit(&mut self, id: usize) -> Result<Option<i32>> {
         let Process { child, log, .. } = &mut self.nodes[id - 1];
         // `wait` would close the standard input, which would end the node.
         let open = child.stdin.take();
@@ -271,7 +272,7 @@ impl Cluster {
     /// Stops a node in order, and returns its exit code.
     pub(crate) async fn stop(&mut self, id: usize) -> Result<Option<i32>> {
         drop(self.nodes[id - 1].child.stdin.take());
-        self.wait_for_end(id).await
+        self.wait_for_exit(id).await
     }
 
     /// Starts another node, which knows these members and waits to become one. Returns its id.
@@ -294,7 +295,7 @@ impl Cluster {
         let log = keep.join(format!("node-{id}.log"));
         self.nodes.push(Process::start(free[0], &[], arguments, log)?);
         let node = self.nodes.last_mut().expect("pushed just now");
-        if !node.comes_to_answer(&Client::new(), "/openapi.json").await? {
+        if !node.wait_until_serving(&Client::new(), "/openapi.json").await? {
             return Err("its port was taken".into());
         }
         Ok(id)
@@ -302,7 +303,7 @@ impl Cluster {
 
     /// Runs a command of this program with these nodes as endpoints.
     #[allow(dead_code, reason = "not every test has a use for it")]
-    pub(crate) async fn command(&self, words: &[&str], ids: &[usize]) -> Result<()> {
+    pub(crate) async fn run_command(&self, words: &[&str], ids: &[usize]) -> Result<()> {
         let endpoints: Vec<String> =
             ids.iter().map(|&id| self.address_of(id).to_string()).collect();
         let mut command = Command::new(std::env::current_exe()?);
@@ -341,7 +342,7 @@ impl Cluster {
     }
 
     /// Starts a node of another cluster that has these nodes as its peers.
-    pub(crate) fn start_stranger(&self, id: usize, data: &Path, log: &Path) -> Result<Child> {
+    pub(crate) fn start_foreign_node(&self, id: usize, data: &Path, log: &Path) -> Result<Child> {
         let free = free_addresses(2)?;
         let (mut http, mut raft) = (self.http_addresses(), self.raft.clone());
         (http[id - 1], raft[id - 1]) = (free[0], free[1]);
@@ -431,7 +432,7 @@ impl Process {
     }
 
     /// Waits until it answers at this path. `false` if it has ended because a port was taken.
-    async fn comes_to_answer(&mut self, client: &Client, path: &str) -> Result<bool> {
+    async fn wait_until_serving(&mut self, client: &Client, path: &str) -> Result<bool> {
         let deadline = Instant::now() + START_TIMEOUT;
         loop {
             let answer = timeout(START_TIMEOUT, client.get(self.address, path)).await?;
@@ -481,7 +482,7 @@ fn spawn(under: &[String], arguments: &[String], log: &Path) -> Result<Child> {
 
 /// Free addresses. All are bound at once, so that they differ, then released.
 pub(crate) fn free_addresses(count: usize) -> Result<Vec<SocketAddr>> {
-    let ip = own_ip();
+    let ip = private_loopback_ip();
     let taken = (0..count).map(|_| TcpListener::bind((ip, 0)));
     let taken = taken.collect::<std::io::Result<Vec<_>>>()?;
     Ok(taken.iter().map(TcpListener::local_addr).collect::<std::io::Result<_>>()?)
@@ -489,7 +490,7 @@ pub(crate) fn free_addresses(count: usize) -> Result<Vec<SocketAddr>> {
 
 /// An address on which no other program takes ports, even while a node is down. On Linux all of
 /// 127.0.0.0/8 is this machine; elsewhere only one address is.
-fn own_ip() -> Ipv4Addr {
+fn private_loopback_ip() -> Ipv4Addr {
     if !cfg!(target_os = "linux") {
         return Ipv4Addr::LOCALHOST;
     }

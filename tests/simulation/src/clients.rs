@@ -28,11 +28,11 @@ pub struct History {
     prefix: Rc<str>,
     /// The boards of the workload.
     boards: &'static [BoardId],
-    shared: Rc<RefCell<Shared>>,
+    shared: Rc<RefCell<HistoryState>>,
 }
 
 #[derive(Debug, Default)]
-struct Shared {
+struct HistoryState {
     clock: u64,
     cluster: Option<String>,
     records: Vec<Record>,
@@ -68,12 +68,12 @@ struct Record {
 enum Outcome {
     Unknown,
     NotApplied,
-    Answered(u64, Seen),
+    Answered(u64, Observation),
 }
 
 /// An answer that depends on the replicated state.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Seen {
+struct Observation {
     answer: Answer,
     /// `None` if the answer comes from a restored cluster, which has another log.
     index: Option<u64>,
@@ -111,7 +111,7 @@ impl History {
     }
 
     /// Counts the operations by kind and by outcome. `undecided` counts the searches of the last
-    /// [`History::check`] that ran out of budget.
+    /// [`History::check_against_replay`] that ran out of budget.
     #[must_use]
     pub fn stats(&self) -> BTreeMap<&'static str, u64> {
         let shared = self.shared.borrow();
@@ -121,7 +121,7 @@ impl History {
                 Outcome::Unknown if operation.is_read() => "unanswered_read",
                 Outcome::Unknown => "unknown",
                 Outcome::NotApplied => "not_applied",
-                Outcome::Answered(_, Seen { answer: Answer::Refused(code), .. }) => code,
+                Outcome::Answered(_, Observation { answer: Answer::Refused(code), .. }) => code,
                 Outcome::Answered(..) if !is_linearizable => "weak_read",
                 Outcome::Answered(..) if operation.is_read() => "linearizable_read",
                 Outcome::Answered(..) if operation.if_match.is_some() => "condition_held",
@@ -139,7 +139,7 @@ impl History {
         counts
     }
 
-    fn name(&self, board: BoardId) -> String {
+    fn board_name(&self, board: BoardId) -> String {
         match board {
             BoardId::Default => "default".to_owned(),
             BoardId::Own(number) => format!("{}b{number}", self.prefix),
@@ -152,30 +152,30 @@ impl History {
     }
 
     /// Records a call, and returns its number. The outcome is unknown until it is settled.
-    fn call(&self, board: BoardId, operation: &Operation, is_linearizable: bool) -> usize {
+    fn record_call(&self, board: BoardId, operation: &Operation, is_linearizable: bool) -> usize {
         let (call, operation, outcome) = (self.tick(), operation.clone(), Outcome::Unknown);
         let mut shared = self.shared.borrow_mut();
         let (number, floor) = (shared.records.len(), shared.highest);
-        tracing::info!(target: "client", "#{number} {} {}", self.name(board), brief(&operation));
+        tracing::info!(target: "client", "#{number} {} {}", self.board_name(board), truncated_debug(&operation));
         shared.records.push(Record { board, operation, call, floor, is_linearizable, outcome });
         number
     }
 
-    fn answered(&self, number: usize, seen: Seen) {
+    fn record_answer(&self, number: usize, seen: Observation) {
         let now = self.tick();
         let mut shared = self.shared.borrow_mut();
         shared.highest = shared.highest.max(seen.index.unwrap_or(0));
         shared.records[number].outcome = Outcome::Answered(now, seen);
     }
 
-    fn not_applied(&self, number: usize) {
+    fn record_not_applied(&self, number: usize) {
         self.shared.borrow_mut().records[number].outcome = Outcome::NotApplied;
     }
 
-    fn violated(&self, number: usize, why: &str) {
+    fn record_violation(&self, number: usize, why: &str) {
         let mut shared = self.shared.borrow_mut();
         let record = &shared.records[number];
-        let text = format!("board {}: {why}\n  #{number} {record}", self.name(record.board));
+        let text = format!("board {}: {why}\n  #{number} {record}", self.board_name(record.board));
         shared.violation.get_or_insert(text);
     }
 
@@ -186,7 +186,7 @@ impl History {
 
 impl fmt::Display for Record {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (call, operation) = (self.call, brief(&self.operation));
+        let (call, operation) = (self.call, truncated_debug(&self.operation));
         let level = if self.is_linearizable { "" } else { " (weak)" };
         match &self.outcome {
             Outcome::Unknown => write!(f, "[{call}, …] {operation} -> unknown"),
@@ -196,17 +196,17 @@ impl fmt::Display for Record {
     }
 }
 
-impl fmt::Display for Seen {
+impl fmt::Display for Observation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.index {
-            Some(index) => write!(f, "{} at index {index}", brief(&self.answer)),
-            None => write!(f, "{} from a backup", brief(&self.answer)),
+            Some(index) => write!(f, "{} at index {index}", truncated_debug(&self.answer)),
+            None => write!(f, "{} from a backup", truncated_debug(&self.answer)),
         }
     }
 }
 
 /// Formats a value, and cuts off what a large batch would add to a line.
-fn brief(value: &impl fmt::Debug) -> String {
+fn truncated_debug(value: &impl fmt::Debug) -> String {
     let mut text = format!("{value:?}");
     if let Some((at, _)) = text.char_indices().nth(160) {
         text.replace_range(at.., "…");

@@ -7,12 +7,12 @@ use raft_testkit::Task;
 
 use crate::clients::{History, run_client};
 use crate::server::{HTTP_PORT, RAFT_PORT, Server};
-use crate::site::Site;
+use crate::site::RunContext;
 
 pub(crate) type Servers = Vec<Rc<Server>>;
 
 pub(crate) struct Cluster {
-    site: Rc<Site>,
+    site: Rc<RunContext>,
     pub(crate) name: String,
     /// Whether the nodes know each other by names instead of addresses.
     pub(crate) uses_dns: bool,
@@ -32,7 +32,12 @@ pub(crate) struct Cluster {
 
 impl Cluster {
     /// A cluster of nodes with these numbers, which do not run yet.
-    pub(crate) fn new(site: &Rc<Site>, name: &str, ids: &[u64], history: History) -> Rc<Self> {
+    pub(crate) fn new(
+        site: &Rc<RunContext>,
+        name: &str,
+        ids: &[u64],
+        history: History,
+    ) -> Rc<Self> {
         let snapshots = site.pick(&["4KiB", "32KiB", "32MiB", "32MiB"]).unwrap_or_default();
         let trailing = site.pick(&["1KiB", "16KiB", "16MiB"]).unwrap_or_default();
         let scrubs = site.pick(&["5s", "1m"]).unwrap_or_default();
@@ -75,19 +80,20 @@ impl Cluster {
     }
 
     /// A new machine that has the name of `old`, or its address if the cluster uses no names.
-    pub(crate) fn successor_of(&self, id: u64, old: &Server) -> Rc<Server> {
+    pub(crate) fn replacement_for(&self, id: u64, old: &Server) -> Rc<Server> {
         self.server_at(id, Some(old))
     }
 
     fn server_at(&self, id: u64, old: Option<&Server>) -> Rc<Server> {
-        let Site { world, servers, .. } = &*self.site;
+        let RunContext { world, servers, .. } = &*self.site;
         // A letter for each machine, since numbers are reused.
         let count = servers.borrow().len();
         let letters = [b'a' + (count / 26) as u8, b'a' + (count % 26) as u8].map(char::from);
         let kind = if id == 0 { "lb".to_owned() } else { format!("n{id}") };
         let name = format!("{kind}-{}{}", letters[0], letters[1]);
-        let ip =
-            old.filter(|_| !self.uses_dns).map_or_else(|| self.site.address(), |it| it.home.get());
+        let ip = old
+            .filter(|_| !self.uses_dns)
+            .map_or_else(|| self.site.allocate_address(), |it| it.home.get());
         let own = if self.uses_dns { name.clone() } else { ip.to_string() };
         let host = old.map_or(own, |old| old.host.clone());
         world.set_name(&host, ip);
@@ -144,7 +150,7 @@ impl Cluster {
     }
 
     /// The sets of voters of which one is in force, or both.
-    pub(crate) fn configurations(&self) -> Vec<Servers> {
+    pub(crate) fn voter_sets(&self) -> Vec<Servers> {
         let next = self.next_members.borrow().clone();
         std::iter::once(self.members.borrow().clone()).chain(next).collect()
     }
@@ -165,25 +171,33 @@ impl Cluster {
 
     /// The members that one may ask directly. Unlike a balancer, a client cannot tell when a node of
     /// another cluster answers.
-    pub(crate) fn trusted(&self) -> Servers {
+    pub(crate) fn trusted_members(&self) -> Servers {
         let is_trusted = |it: &&Rc<Server>| !it.is_lost.get() && it.impostors.get() == 0;
         self.members.borrow().iter().filter(is_trusted).cloned().collect()
     }
 
     pub(crate) fn start_clients(self: &Rc<Self>) {
         let site = &self.site;
-        for _ in 0..site.number(2..=4) {
+        for _ in 0..site.random_in(2..=4) {
             let (cluster, is_direct) = (Rc::downgrade(self), site.one_in(3));
             let endpoints = Rc::new(move || {
                 let Some(cluster) = cluster.upgrade() else { return Vec::new() };
-                let servers =
-                    if is_direct { cluster.trusted() } else { cluster.balancers.borrow().clone() };
+                let servers = if is_direct {
+                    cluster.trusted_members()
+                } else {
+                    cluster.balancers.borrow().clone()
+                };
                 // By address: a name may still be in a cache when it has passed to another.
                 servers.iter().map(|it| format!("{}:{HTTP_PORT}", it.home.get())).collect()
             });
             let (history, stop) = (self.history.clone(), Rc::clone(&self.clients_stop));
-            let client =
-                run_client(history, site.world.random(), endpoints, site.time(100..=1600), stop);
+            let client = run_client(
+                history,
+                site.world.random(),
+                endpoints,
+                site.random_duration(100..=1600),
+                stop,
+            );
             self.clients.borrow_mut().push(site.office.spawn(client));
         }
     }

@@ -50,25 +50,26 @@ fn main() -> ExitCode {
     if !raft_testkit::World::IS_DETERMINISTIC {
         eprintln!("warning: seeds do not replay, because RUSTFLAGS lacks `--cfg tokio_unstable`");
     }
-    let has_passed = args.replay.map_or_else(|| campaign(&args), |seed| replay(seed, args.verbose));
+    let has_passed =
+        args.replay.map_or_else(|| run_campaign(&args), |seed| replay(seed, args.verbose));
     if has_passed { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
 fn replay(seed: u64, is_verbose: bool) -> bool {
     let report = service_simulation::run(seed, is_verbose);
     let verdict = report.violation.as_deref().unwrap_or("all promises hold");
-    say(&format!("{}seed {seed}: {verdict}", report.trace));
+    print_line(&format!("{}seed {seed}: {verdict}", report.trace));
     report.violation.is_none()
 }
 
-fn campaign(args: &Args) -> bool {
+fn run_campaign(args: &Args) -> bool {
     let threads = args.threads.or_else(|| std::thread::available_parallelism().ok());
     let (threads, begin) = (threads.map_or(1, NonZeroUsize::get), Instant::now());
     let style = ProgressStyle::with_template("{bar:40} {pos}/{len} seeds, {eta} left");
     let bar = ProgressBar::new(args.seeds).with_style(style.expect("the template is valid"));
     let is_over = |campaign: &Campaign| {
         !args.keep_going && !campaign.failures.is_empty()
-            || args.until_all_kinds && campaign.missing().is_empty()
+            || args.until_all_kinds && campaign.missing_kinds().is_empty()
     };
     let seeds = args.from..args.from + args.seeds;
     let campaign = Campaign::run(seeds, threads, is_over, |seed, report| {
@@ -78,27 +79,31 @@ fn campaign(args: &Args) -> bool {
         let hidden = report.trace.lines().count().saturating_sub(shown);
         let end: String = report.trace.split_inclusive('\n').skip(hidden).collect();
         let replay = replay_command(seed);
-        bar.suspend(|| say(&format!("{end}seed {seed}: {violation}\nthe whole trace: {replay}\n")));
+        bar.suspend(|| {
+            print_line(&format!("{end}seed {seed}: {violation}\nthe whole trace: {replay}\n"))
+        });
     });
     bar.finish_and_clear();
     let (Campaign { seeds, time, kinds, operations, failures, .. }, took) =
         (&campaign, begin.elapsed());
-    say(&format!("faults, procedures and checks: {kinds:?}\nrequests and answers: {operations:?}"));
+    print_line(&format!(
+        "faults, procedures and checks: {kinds:?}\nrequests and answers: {operations:?}"
+    ));
     let speed = time.as_secs_f64() / took.as_secs_f64() / threads as f64;
-    say(&format!(
+    print_line(&format!(
         "{seeds} seeds, {} failed: {} simulated minutes in {took:.0?}, {speed:.0} times real time on each of {threads} threads",
         failures.len(),
         time.as_secs() / 60
     ));
-    let missing = campaign.missing();
+    let missing = campaign.missing_kinds();
     if args.until_all_kinds && !missing.is_empty() {
-        say(&format!("these have never happened: {missing:?}; run more seeds"));
+        print_line(&format!("these have never happened: {missing:?}; run more seeds"));
         return false;
     }
     failures.is_empty()
 }
 
-fn say(text: &str) {
+fn print_line(text: &str) {
     // If the reader has closed the pipe, it has read enough.
     let _ = writeln!(std::io::stdout(), "{text}");
 }

@@ -9,7 +9,7 @@ use raft_wal::sim::Fault as DiskFault;
 use crate::cluster::{Cluster, Servers};
 use crate::kinds::Kind;
 use crate::server::Server;
-use crate::site::Site;
+use crate::site::RunContext;
 
 /// A fault that has not ended.
 struct Fault {
@@ -22,7 +22,7 @@ struct Fault {
 }
 
 pub(crate) struct Nemesis {
-    site: Rc<Site>,
+    site: Rc<RunContext>,
     kinds: Vec<Kind>,
     /// Nodes of another cluster.
     strangers: Servers,
@@ -34,8 +34,8 @@ pub(crate) struct Nemesis {
 }
 
 impl Nemesis {
-    pub(crate) fn new(site: &Rc<Site>, strangers: Servers) -> Self {
-        let (kinds, is_lasting) = (site.swarm(Kind::FAULTS), site.one_in(3));
+    pub(crate) fn new(site: &Rc<RunContext>, strangers: Servers) -> Self {
+        let (kinds, is_lasting) = (site.swarm_subset(Kind::FAULTS), site.one_in(3));
         Self {
             site: Rc::clone(site),
             kinds,
@@ -47,19 +47,19 @@ impl Nemesis {
     }
 
     /// Begins and ends faults for this long. Those that have not ended then stay.
-    pub(crate) async fn rage(&mut self, cluster: &Cluster, time: Duration) {
+    pub(crate) async fn inject_faults_for(&mut self, cluster: &Cluster, time: Duration) {
         let site = Rc::clone(&self.site);
-        let pauses = if self.is_lasting { 2000..=32_000 } else { 50..=site.number(400..=6000) };
+        let pauses = if self.is_lasting { 2000..=32_000 } else { 50..=site.random_in(400..=6000) };
         let (end, mut next) = (site.world.now() + time, site.world.now());
         if self.is_lasting {
-            next += site.time(100..=32_000);
+            next += site.random_duration(100..=32_000);
         }
         while site.world.now() < end {
             let now = site.world.now();
-            self.end_where(|fault| fault.until <= now);
+            self.heal_where(|fault| fault.until <= now);
             if now >= next {
-                self.strike(cluster);
-                next = now + site.time(pauses.clone());
+                self.inject_random_fault(cluster);
+                next = now + site.random_duration(pauses.clone());
             }
             let wake = self.faults.iter().map(|it| it.until).fold(next.min(end), Duration::min);
             site.world.sleep(wake.saturating_sub(now)).await;
@@ -68,22 +68,22 @@ impl Nemesis {
 
     /// Ends the faults of these servers, and of the links between them. A service must live with a
     /// wrong clock and a slow name server, so those stay.
-    pub(crate) fn spare(&mut self, core: &[Rc<Server>]) {
+    pub(crate) fn heal_servers(&mut self, core: &[Rc<Server>]) {
         let is_inside = |machine: &Machine| core.iter().any(|it| it.home.get() == machine.ip());
         for fault in &mut self.faults {
             fault.links.retain(|(from, to, _)| !(is_inside(from) && is_inside(to)));
         }
-        self.end_where(|fault| fault.victim.as_ref().is_some_and(|it| core.contains(it)));
-        self.set_links();
+        self.heal_where(|fault| fault.victim.as_ref().is_some_and(|it| core.contains(it)));
+        self.apply_link_faults();
     }
 
     /// Ends the faults of the links between these two.
-    pub(crate) fn spare_link(&mut self, a: &Server, b: &Server) {
+    pub(crate) fn heal_link(&mut self, a: &Server, b: &Server) {
         let is_end = |machine: &Machine| [a.home.get(), b.home.get()].contains(&machine.ip());
         for fault in &mut self.faults {
             fault.links.retain(|(from, to, _)| !(is_end(from) && is_end(to)));
         }
-        self.set_links();
+        self.apply_link_faults();
     }
 
     /// Turns these servers off, each for a random time.
@@ -93,23 +93,23 @@ impl Nemesis {
 
     /// Leaves only a minority running, restarted and with all retired machines for company. It
     /// has the faulty nodes, so whatever it decides by mistake undoes acknowledged writes.
-    pub(crate) fn leave_minority_alone(&mut self, cluster: &Cluster) {
+    pub(crate) fn run_minority_only(&mut self, cluster: &Cluster) {
         let mut nodes = self.site.shuffled(cluster.nodes());
-        nodes.sort_by_key(|it| !self.afflicts(it));
+        nodes.sort_by_key(|it| !self.has_fault_on(it));
         let minority = &nodes[..(nodes.len() - 1) / 2];
         tracing::info!("fault: only {minority:?} and the retired machines run");
         self.power_off_all(&nodes);
-        self.spare(minority);
-        self.site.bootable().iter().for_each(|it| it.is_enabled.set(true));
+        self.heal_servers(minority);
+        self.site.retired_with_data().iter().for_each(|it| it.is_enabled.set(true));
         self.site.count(Kind::MinorityAlone);
     }
 
-    pub(crate) fn end_all(&mut self) {
-        self.end_where(|_| true);
+    pub(crate) fn heal_all(&mut self) {
+        self.heal_where(|_| true);
     }
 
     /// Whether the server has a fault, or is the sender on a faulty link.
-    pub(crate) fn afflicts(&self, server: &Server) -> bool {
+    pub(crate) fn has_fault_on(&self, server: &Server) -> bool {
         self.faults.iter().any(|fault| {
             fault.victim.as_deref() == Some(server)
                 || fault.links.first().is_some_and(|(from, ..)| *from == server.machine)
@@ -117,7 +117,7 @@ impl Nemesis {
     }
 
     /// Whether a fault keeps the server from answering anybody.
-    pub(crate) fn has_silenced(&self, server: &Server) -> bool {
+    pub(crate) fn is_unresponsive(&self, server: &Server) -> bool {
         let is_halted = server.has_process() && !server.machine.is_running();
         let is_halt = |fault: &Fault| {
             matches!(fault.kind, Kind::Pause | Kind::Suspend)
@@ -126,7 +126,7 @@ impl Nemesis {
         server.holds.get() > 0 || is_halted && self.faults.iter().any(is_halt)
     }
 
-    fn end_where(&mut self, ends: impl Fn(&Fault) -> bool) {
+    fn heal_where(&mut self, ends: impl Fn(&Fault) -> bool) {
         let ended: Vec<_> = self.faults.extract_if(.., |fault| ends(fault)).collect();
         for Fault { kind, victim, undo, .. } in ended {
             tracing::info!("fault ends: {kind:?} {victim:?}");
@@ -135,17 +135,17 @@ impl Nemesis {
                 self.passes_from = self.site.world.now() + Duration::from_secs(10);
             }
         }
-        self.set_links();
+        self.apply_link_faults();
     }
 
-    fn set_links(&self) {
+    fn apply_link_faults(&self) {
         self.site.world.heal();
         for (from, to, link) in self.faults.iter().flat_map(|fault| &fault.links) {
             self.site.world.set_link(from, to, *link);
         }
     }
 
-    fn strike(&mut self, cluster: &Cluster) {
+    fn inject_random_fault(&mut self, cluster: &Cluster) {
         let site = Rc::clone(&self.site);
         let Some(kind) = site.pick(&self.kinds) else { return };
         let servers = if site.one_in(4) { cluster.servers() } else { cluster.nodes() };
@@ -153,16 +153,16 @@ impl Nemesis {
         let leader = last_leader(&site, &servers).filter(|_| site.one_in(2));
         let Some(victim) = leader.clone().or_else(|| site.pick(&servers)) else { return };
         let before = self.faults.len();
-        self.strike_machine(kind, &victim);
-        self.strike_disk(kind, &victim);
-        self.strike_links(kind, &victim, cluster);
-        self.strike_names(kind, &victim, cluster);
+        self.inject_machine_fault(kind, &victim);
+        self.inject_disk_fault(kind, &victim);
+        self.inject_link_fault(kind, &victim, cluster);
+        self.inject_dns_fault(kind, &victim, cluster);
         if kind == Kind::Blackout {
-            site.bootable()
+            site.retired_with_data()
                 .iter()
                 .filter(|_| site.one_in(2))
                 .for_each(|it| it.is_enabled.set(true));
-            let hit = [cluster.servers(), site.retired()].concat();
+            let hit = [cluster.servers(), site.retired_servers()].concat();
             hit.iter().filter(|_| !site.one_in(6)).for_each(|it| self.power_off(kind, it));
         }
         if self.faults.len() > before {
@@ -171,42 +171,53 @@ impl Nemesis {
         }
     }
 
-    fn begin(&mut self, kind: Kind, victim: Option<&Rc<Server>>, undo: impl FnOnce() + 'static) {
-        let time = self.site.time(if self.is_lasting { 15_000..=60_000 } else { 100..=25_000 });
+    fn begin_fault(
+        &mut self,
+        kind: Kind,
+        victim: Option<&Rc<Server>>,
+        undo: impl FnOnce() + 'static,
+    ) {
+        let time =
+            self.site.random_duration(if self.is_lasting { 15_000..=60_000 } else { 100..=25_000 });
         tracing::info!("fault: {kind:?} {victim:?} for {time:?}");
         let (until, victim) = (self.site.world.now() + time, victim.cloned());
         self.faults.push(Fault { kind, until, victim, links: vec![], undo: Box::new(undo) });
     }
 
     /// Begins a fault for which a node may exit.
-    fn begin_fatal(&mut self, kind: Kind, victim: &Rc<Server>, undo: impl FnOnce() + 'static) {
+    fn begin_fatal_fault(
+        &mut self,
+        kind: Kind,
+        victim: &Rc<Server>,
+        undo: impl FnOnce() + 'static,
+    ) {
         let server = Rc::clone(victim);
         server.has_disk_trouble.set(true);
         server.disk_faults.update(|count| count + 1);
-        self.begin(kind, Some(victim), move || {
+        self.begin_fault(kind, Some(victim), move || {
             server.disk_faults.update(|count| count - 1);
             undo();
         });
     }
 
     /// Keeps the supervisor from starting the server.
-    fn hold(&mut self, kind: Kind, victim: &Rc<Server>) {
+    fn block_restart(&mut self, kind: Kind, victim: &Rc<Server>) {
         let server = Rc::clone(victim);
         server.holds.update(|holds| holds + 1);
-        self.begin(kind, Some(victim), move || server.holds.update(|holds| holds - 1));
+        self.begin_fault(kind, Some(victim), move || server.holds.update(|holds| holds - 1));
     }
 
     fn power_off(&mut self, kind: Kind, victim: &Rc<Server>) {
         victim.machine.power_off();
-        self.hold(kind, victim);
+        self.block_restart(kind, victim);
     }
 
-    fn strike_machine(&mut self, kind: Kind, victim: &Rc<Server>) {
+    fn inject_machine_fault(&mut self, kind: Kind, victim: &Rc<Server>) {
         let (site, machine) = (Rc::clone(&self.site), victim.machine.clone());
         match kind {
             Kind::Kill => {
                 machine.kill();
-                self.hold(kind, victim);
+                self.block_restart(kind, victim);
             }
             Kind::PowerCut => self.power_off(kind, victim),
             Kind::Pause | Kind::Suspend if machine.is_running() => {
@@ -215,23 +226,23 @@ impl Nemesis {
                 } else {
                     machine.suspend();
                 }
-                self.begin(kind, Some(victim), move || machine.resume());
+                self.begin_fault(kind, Some(victim), move || machine.resume());
             }
             Kind::StateMachineStall if victim.id != 0 => {
                 machine.stall_threads(Some("apply"));
-                self.begin_fatal(kind, victim, move || machine.stall_threads(None));
+                self.begin_fatal_fault(kind, victim, move || machine.stall_threads(None));
             }
             Kind::ClockJump => {
-                let offset = site.time(100..=3_000_000_000).as_millis() as i64;
+                let offset = site.random_duration(100..=3_000_000_000).as_millis() as i64;
                 machine.set_clock_offset_ms(if site.one_in(2) { offset } else { -offset });
-                self.begin(kind, None, move || machine.set_clock_offset_ms(0));
+                self.begin_fault(kind, None, move || machine.set_clock_offset_ms(0));
             }
             Kind::RetiredBoots => {
-                let Some(retired) = site.pick(&site.bootable()) else { return };
+                let Some(retired) = site.pick(&site.retired_with_data()) else { return };
                 retired.is_enabled.set(true);
                 // Mostly nobody notices it.
                 let is_noticed = site.one_in(3);
-                self.begin(kind, None, move || {
+                self.begin_fault(kind, None, move || {
                     if is_noticed {
                         retired.retire();
                     }
@@ -241,44 +252,47 @@ impl Nemesis {
         }
     }
 
-    fn strike_disk(&mut self, kind: Kind, victim: &Rc<Server>) {
+    fn inject_disk_fault(&mut self, kind: Kind, victim: &Rc<Server>) {
         let (machine, disk) = (victim.machine.clone(), victim.machine.disk());
         match kind {
             _ if victim.id == 0 => {}
             Kind::PowerCutInWrite => {
-                machine.power_off_after(self.site.number(0..=30) as u32);
-                self.begin(kind, None, || ());
+                machine.power_off_after(self.site.random_in(0..=30) as u32);
+                self.begin_fault(kind, None, || ());
             }
             Kind::DiskFull => {
-                disk.set_capacity(Some(disk.used_bytes() + self.site.number(0..=8192)));
-                self.begin_fatal(kind, victim, move || disk.set_capacity(None));
+                disk.set_capacity(Some(disk.used_bytes() + self.site.random_in(0..=8192)));
+                self.begin_fatal_fault(kind, victim, move || disk.set_capacity(None));
             }
             Kind::DiskSlow => {
                 // Not in between: a leader stays while it makes progress, however slowly.
                 let hangs = self.site.one_in(3);
-                let max =
-                    if hangs { Duration::from_secs(1 << 20) } else { self.site.time(20..=1500) };
+                let max = if hangs {
+                    Duration::from_secs(1 << 20)
+                } else {
+                    self.site.random_duration(20..=1500)
+                };
                 machine.set_sync_time(Some(max));
-                self.begin_fatal(kind, victim, move || machine.set_sync_time(None));
+                self.begin_fatal_fault(kind, victim, move || machine.set_sync_time(None));
             }
             Kind::DiskError => {
-                disk.inject(DiskFault::Error, self.site.number(0..=30));
-                self.begin_fatal(kind, victim, move || disk.clear_faults());
+                disk.inject(DiskFault::Error, self.site.random_in(0..=30));
+                self.begin_fatal_fault(kind, victim, move || disk.clear_faults());
             }
             _ => {}
         }
     }
 
-    fn strike_links(&mut self, kind: Kind, victim: &Rc<Server>, cluster: &Cluster) {
+    fn inject_link_fault(&mut self, kind: Kind, victim: &Rc<Server>, cluster: &Cluster) {
         let site = Rc::clone(&self.site);
         let mut machines: Vec<_> = cluster.servers().iter().map(|it| it.machine.clone()).collect();
         machines.push(site.office.clone());
         let (own, sends) = (&victim.machine, !site.one_in(3));
         let link = match kind {
             Kind::Partition | Kind::OneWayPartition | Kind::PartialPartition => Link::CUT,
-            Kind::Delay => Link::delayed(site.time(5..=2000)),
-            Kind::LowBandwidth => Link::throttled(site.number(2_000..=100_000) as u32),
-            Kind::LargePacketsLost => Link::with_mtu(site.number(1000..=1450) as u32),
+            Kind::Delay => Link::delayed(site.random_duration(5..=2000)),
+            Kind::LowBandwidth => Link::throttled(site.random_in(2_000..=100_000) as u32),
+            Kind::LargePacketsLost => Link::with_mtu(site.random_in(1000..=1450) as u32),
             _ => return,
         };
         let is_inside = |it: &&Machine| *it == own || kind == Kind::Partition && site.one_in(3);
@@ -297,16 +311,16 @@ impl Nemesis {
                 }
             }
         }
-        self.begin(kind, None, || ());
+        self.begin_fault(kind, None, || ());
         tracing::info!("{link:?} on {pairs:?}");
         if let Some(fault) = self.faults.last_mut() {
             fault.links =
                 pairs.iter().map(|&(from, to)| (from.clone(), to.clone(), link)).collect();
         }
-        self.set_links();
+        self.apply_link_faults();
     }
 
-    fn strike_names(&mut self, kind: Kind, victim: &Rc<Server>, cluster: &Cluster) {
+    fn inject_dns_fault(&mut self, kind: Kind, victim: &Rc<Server>, cluster: &Cluster) {
         let (site, server) = (Rc::clone(&self.site), Rc::clone(victim));
         // A balancer cannot know its cluster if strangers have half of its addresses.
         let nodes = cluster.members.borrow().clone();
@@ -314,28 +328,28 @@ impl Nemesis {
             && site.world.now() >= self.passes_from
             && nodes.contains(victim)
             && cluster.next_members.borrow().is_none()
-            && cluster.trusted().len() == nodes.len();
+            && cluster.trusted_members().len() == nodes.len();
         match kind {
             Kind::SlowDns if cluster.uses_dns => {
-                let dns = Dns::Slow(site.time(200..=6400));
+                let dns = Dns::Slow(site.random_duration(200..=6400));
                 let machines: Vec<_> =
                     cluster.servers().iter().map(|it| it.machine.clone()).collect();
                 machines.iter().for_each(|it| it.set_dns(dns));
-                self.begin(kind, None, move || {
+                self.begin_fault(kind, None, move || {
                     machines.iter().for_each(|it| it.set_dns(Dns::Healthy));
                 });
             }
             Kind::FailingDns if cluster.uses_dns => {
                 victim.machine.set_dns(Dns::Failing);
-                self.begin(kind, Some(victim), move || server.machine.set_dns(Dns::Healthy));
+                self.begin_fault(kind, Some(victim), move || server.machine.set_dns(Dns::Healthy));
             }
             Kind::NamePasses if cluster.uses_dns && may_pass => {
-                let others = [nodes, self.strangers.clone(), site.retired()].concat();
+                let others = [nodes, self.strangers.clone(), site.retired_servers()].concat();
                 let Some(other) = site.pick(&others).filter(|it| it != victim) else { return };
                 tracing::info!("{} leads to {other}", victim.host);
                 site.world.set_name(&victim.host, other.machine.ip());
                 victim.impostors.update(|count| count + 1);
-                self.begin(kind, Some(victim), move || {
+                self.begin_fault(kind, Some(victim), move || {
                     if !server.is_retired.get() {
                         site.world.set_name(&server.host, server.home.get());
                     }
@@ -352,7 +366,7 @@ impl Nemesis {
                 stranger.is_enabled.set(true);
                 victim.holds.update(|count| count + 1);
                 victim.impostors.update(|count| count + 1);
-                self.begin(kind, Some(victim), move || {
+                self.begin_fault(kind, Some(victim), move || {
                     stranger.machine.move_to(stranger.home.get());
                     server.holds.update(|count| count - 1);
                     server.impostors.update(|count| count - 1);
@@ -364,7 +378,7 @@ impl Nemesis {
 }
 
 /// The one of these servers that has last logged its election. Only to aim faults.
-fn last_leader(site: &Site, servers: &[Rc<Server>]) -> Option<Rc<Server>> {
+fn last_leader(site: &RunContext, servers: &[Rc<Server>]) -> Option<Rc<Server>> {
     let trace = site.world.trace();
     trace.rmatch_indices(" leads term ").find_map(|(at, _)| {
         let name = trace[..at].rsplit('\n').next()?.split_whitespace().nth(1)?;

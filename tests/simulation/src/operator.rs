@@ -11,7 +11,7 @@ use raft_wal::sim::Damage;
 use crate::cluster::{Cluster, Servers, endpoints, is_majority};
 use crate::kinds::Kind;
 use crate::server::Server;
-use crate::site::{Site, Violation};
+use crate::site::{RunContext, Violation};
 
 const VOTERS_MAX: usize = 5;
 
@@ -19,25 +19,29 @@ const VOTERS_MAX: usize = 5;
 const STOP_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(crate) struct Operator {
-    site: Rc<Site>,
+    site: Rc<RunContext>,
     kinds: Vec<Kind>,
     /// While this is set, no procedure and no step of one begins.
     pub(crate) is_frozen: Cell<bool>,
 }
 
 impl Operator {
-    pub(crate) fn new(site: &Rc<Site>) -> Self {
-        let kinds = site.swarm(Kind::PROCEDURES);
+    pub(crate) fn new(site: &Rc<RunContext>) -> Self {
+        let kinds = site.swarm_subset(Kind::PROCEDURES);
         Self { site: Rc::clone(site), kinds, is_frozen: false.into() }
     }
 
     /// Whether this run restores a backup.
-    pub(crate) fn restores(&self) -> bool {
+    pub(crate) fn will_restore(&self) -> bool {
         self.kinds.contains(&Kind::Restore) && self.site.one_in(3)
     }
 
     /// Does random procedures, and begins none after this time.
-    pub(crate) async fn work(&self, cluster: &Cluster, until: Duration) -> Result<(), Violation> {
+    pub(crate) async fn run_procedures(
+        &self,
+        cluster: &Cluster,
+        until: Duration,
+    ) -> Result<(), Violation> {
         let site = &self.site;
         if cluster.members.borrow().len() == 1 {
             self.pause(100..=3000).await;
@@ -69,18 +73,18 @@ impl Operator {
     ) -> Result<bool, Violation> {
         let (site, members) = (&self.site, cluster.members.borrow().clone());
         let is_whole = members.iter().all(|it| it.is_sound.get() && it.impostors.get() == 0);
-        let may_change = is_whole && site.has_addresses();
+        let may_change = is_whole && site.has_free_addresses();
         match kind {
             Kind::Add if may_change && members.len() < VOTERS_MAX => self.add(cluster, None).await,
             Kind::Migrate if may_change && members.len() < VOTERS_MAX => {
-                let count = site.number(1..=3) as usize;
+                let count = site.random_in(1..=3) as usize;
                 for node in site.shuffled(members).iter().take(count) {
                     self.migrate(cluster, node).await;
                 }
             }
             Kind::Remove if may_change && members.len() >= 3 => {
                 self.remove(cluster, node).await;
-                self.dismiss(node);
+                self.decommission(node);
                 if members.len() == 3 {
                     self.pause(100..=5000).await;
                     self.add(cluster, None).await;
@@ -89,12 +93,12 @@ impl Operator {
             Kind::LoseMachine | Kind::Wipe | Kind::DeleteDirectory | Kind::DamageDisk
                 if may_change && members.len() >= 3 =>
             {
-                self.lose(kind, node);
+                self.inject_data_loss(kind, node);
                 self.pause(100..=12_000).await;
                 self.replace(cluster, node).await;
             }
             Kind::Move if may_change && cluster.uses_dns => {
-                let ip = site.address();
+                let ip = site.allocate_address();
                 tracing::info!("{node} moves to {ip}");
                 node.machine.move_to(ip);
                 node.home.set(ip);
@@ -103,20 +107,20 @@ impl Operator {
             Kind::RollingRestart => {
                 for server in site.shuffled(cluster.servers()) {
                     self.restart(&server).await?;
-                    self.once(cluster, "status --wait 3s").await;
+                    self.try_command(cluster, "status --wait 3s").await;
                     self.pause(10..=500).await;
                 }
             }
             Kind::Transfer => {
-                return Ok(self.once(cluster, &format!("transfer {}", node.id)).await);
+                return Ok(self.try_command(cluster, &format!("transfer {}", node.id)).await);
             }
-            Kind::Snapshot => return Ok(self.once(cluster, "snapshot").await),
+            Kind::Snapshot => return Ok(self.try_command(cluster, "snapshot").await),
             _ => return Ok(false),
         }
         Ok(true)
     }
 
-    fn lose(&self, kind: Kind, node: &Server) {
+    fn inject_data_loss(&self, kind: Kind, node: &Server) {
         tracing::info!("loss: {kind:?} {node}");
         node.is_sound.set(false);
         node.is_lost.set(kind != Kind::DamageDisk);
@@ -146,7 +150,7 @@ impl Operator {
     pub(crate) async fn replace(&self, cluster: &Cluster, old: &Rc<Server>) {
         self.remove(cluster, old).await;
         if !old.is_empty.get() || self.site.one_in(2) {
-            self.dismiss(old);
+            self.decommission(old);
             self.pause(10..=3000).await;
             return self.add(cluster, Some(old)).await;
         }
@@ -164,26 +168,26 @@ impl Operator {
         old.is_foreign.set(false);
         old.is_deleted.set(false);
         self.site.count(Kind::ReplaceSameNumber);
-        self.admit(cluster, old, all).await;
+        self.add_member(cluster, old, all).await;
     }
 
     async fn migrate(&self, cluster: &Cluster, old: &Rc<Server>) {
         self.site.world.until(|| !self.is_frozen.get()).await;
         let is_whole = cluster.members.borrow().iter().all(|it| it.impostors.get() == 0);
-        if is_whole && self.site.has_addresses() {
+        if is_whole && self.site.has_free_addresses() {
             self.add(cluster, None).await;
             self.remove(cluster, old).await;
-            self.dismiss(old);
+            self.decommission(old);
         }
     }
 
     async fn remove(&self, cluster: &Cluster, node: &Rc<Server>) {
         let rest = cluster.members.borrow().iter().filter(|it| *it != node).cloned().collect();
-        self.change(cluster, rest, &format!("members remove {}", node.id)).await;
+        self.change_voters(cluster, rest, &format!("members remove {}", node.id)).await;
     }
 
     /// Stops a node that was removed, or forgets to.
-    fn dismiss(&self, node: &Server) {
+    fn decommission(&self, node: &Server) {
         if node.is_retired.get() || node.is_empty.get() || !self.site.one_in(3) {
             return node.retire();
         }
@@ -198,17 +202,17 @@ impl Operator {
         let id = same.or_else(|| site.pick(&unused)).expect("there are more numbers than voters");
         same.inspect(|_| site.count(Kind::ReplaceSameNumber));
         let node = match old.filter(|old| old.impostors.get() == 0 && site.one_in(2)) {
-            Some(old) => cluster.successor_of(id, old),
+            Some(old) => cluster.replacement_for(id, old),
             None => cluster.new_server(id),
         };
         let all = [members, vec![Rc::clone(&node)]].concat();
         cluster.configure(&node, &all, !site.one_in(3));
-        self.admit(cluster, &node, all).await;
+        self.add_member(cluster, &node, all).await;
     }
 
-    async fn admit(&self, cluster: &Cluster, node: &Server, all: Servers) {
+    async fn add_member(&self, cluster: &Cluster, node: &Server, all: Servers) {
         // The command means whichever node answers there with this number.
-        let mut doubles = self.site.retired();
+        let mut doubles = self.site.retired_servers();
         doubles.retain(|it| {
             it.id == node.id && (it.machine.ip() == node.home.get() || it.host == node.host)
         });
@@ -218,29 +222,32 @@ impl Operator {
         }
         node.is_enabled.set(true);
         let line = format!("members add {} {} {}", node.id, node.raft(), node.http());
-        self.change(cluster, all, &line).await;
+        self.change_voters(cluster, all, &line).await;
         doubles.iter().for_each(|it| it.holds.update(|holds| holds - 1));
     }
 
     /// Repeats a command that changes the voters until it succeeds.
-    async fn change(&self, cluster: &Cluster, next: Servers, line: &str) {
+    async fn change_voters(&self, cluster: &Cluster, next: Servers, line: &str) {
         let sound: Servers = next.iter().filter(|it| it.is_sound.get()).cloned().collect();
         assert!(is_majority(&sound, &next), "the operator never gives up the majority");
         cluster.next_members.replace(Some(next));
-        while !self.once(cluster, line).await {
-            self.site.wait(100..=2000).await;
+        while !self.try_command(cluster, line).await {
+            self.site.sleep_random(100..=2000).await;
         }
         cluster.members.replace(cluster.next_members.take().unwrap_or_default());
         cluster.update_balancers();
     }
 
     /// Runs a command against a balancer or the nodes. Returns whether it has succeeded.
-    async fn once(&self, cluster: &Cluster, line: &str) -> bool {
+    async fn try_command(&self, cluster: &Cluster, line: &str) -> bool {
         let site = &self.site;
-        let servers =
-            if site.one_in(2) { cluster.balancers.borrow().clone() } else { cluster.trusted() };
+        let servers = if site.one_in(2) {
+            cluster.balancers.borrow().clone()
+        } else {
+            cluster.trusted_members()
+        };
         let line = format!("{line} --endpoints {}", endpoints(&site.shuffled(servers)));
-        site.command(&site.office, &line).await.exit_code == 0
+        site.run_command(&site.office, &line).await.exit_code == 0
     }
 
     /// Stops a process as systemd does. The supervisor starts the next one.
@@ -259,7 +266,7 @@ impl Operator {
     }
 
     async fn pause(&self, millis: std::ops::RangeInclusive<u64>) {
-        self.site.wait(millis).await;
+        self.site.sleep_random(millis).await;
         self.site.world.until(|| !self.is_frozen.get()).await;
     }
 }

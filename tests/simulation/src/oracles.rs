@@ -10,7 +10,7 @@ use crate::cluster::{Cluster, Servers, endpoints, is_majority};
 use crate::kinds::Kind;
 use crate::nemesis::Nemesis;
 use crate::server::{HTTP_PORT, Server};
-use crate::site::{Site, Violation};
+use crate::site::{RunContext, Violation};
 
 /// How soon a write must succeed once a majority is healthy, whatever is wrong with the others. It
 /// covers a restart, a slow name server, the backoff of connections, and the 30 s for which a
@@ -28,8 +28,8 @@ const PROBE_TIMEOUTS: [Duration; 3] =
     [Duration::from_secs(2), Duration::from_secs(4), Duration::from_secs(16)];
 
 /// Tries large writes at all these servers, again and again. Returns whether one succeeds in time.
-pub(crate) async fn writes_within(
-    site: &Site,
+pub(crate) async fn can_write_within(
+    site: &RunContext,
     cluster: &Cluster,
     at: &[Rc<Server>],
     time: Duration,
@@ -58,16 +58,16 @@ fn address(server: &Server) -> String {
 /// Heals a random majority, and a balancer with its links, and no more. Writes must then succeed at
 /// some node, and at that balancer.
 pub(crate) async fn check_liveness(
-    site: &Site,
+    site: &RunContext,
     cluster: &Cluster,
     nemesis: &mut Nemesis,
 ) -> Result<(), Violation> {
-    let configurations = cluster.configurations();
+    let configurations = cluster.voter_sets();
     let mut core: Servers = cluster.nodes().into_iter().filter(|it| it.is_sound.get()).collect();
     // Either the faulty nodes stay so, or others take their place and the majority has to do with
     // nodes that have missed much.
     let (mut order, swaps) = (site.shuffled(core.clone()), site.one_in(2));
-    order.sort_by_key(|it| nemesis.afflicts(it) == swaps);
+    order.sort_by_key(|it| nemesis.has_fault_on(it) == swaps);
     for node in order {
         let without: Servers = core.iter().filter(|it| **it != node).cloned().collect();
         if configurations.iter().all(|voters| is_majority(&without, voters)) {
@@ -81,20 +81,20 @@ pub(crate) async fn check_liveness(
         hit.retain(|it| !core.contains(it) || site.one_in(2));
         nemesis.power_off_all(&hit);
     }
-    nemesis.spare(&core);
+    nemesis.heal_servers(&core);
     for node in cluster.nodes() {
-        balancers.iter().for_each(|it| nemesis.spare_link(it, &node));
+        balancers.iter().for_each(|it| nemesis.heal_link(it, &node));
     }
-    nemesis.spare(&balancers);
+    nemesis.heal_servers(&balancers);
     site.count(Kind::LivenessCheck);
     let mut nodes = cluster.nodes();
     nodes.retain(|it| !it.is_lost.get() && it.holds.get() == 0);
-    if !writes_within(site, cluster, &nodes, LIVENESS_BOUND).await {
+    if !can_write_within(site, cluster, &nodes, LIVENESS_BOUND).await {
         return Err(format!("liveness: {core:?} are healthy, but no write succeeds"));
     }
     // A leader that its followers hear may still be out of reach under its name.
     let is_reachable = cluster.nodes().iter().all(|it| it.impostors.get() == 0);
-    if is_reachable && !writes_within(site, cluster, &balancers, LIVENESS_BOUND).await {
+    if is_reachable && !can_write_within(site, cluster, &balancers, LIVENESS_BOUND).await {
         return Err(format!(
             "liveness: {core:?} are healthy, but no write succeeds at {balancers:?}"
         ));
@@ -103,33 +103,33 @@ pub(crate) async fn check_liveness(
 }
 
 /// While the faults stay as they are, `status` must fail if a voter is gone or no write succeeds.
-pub(crate) async fn check_honesty(
-    site: &Site,
+pub(crate) async fn check_status_shows_faults(
+    site: &RunContext,
     cluster: &Cluster,
     nemesis: &Nemesis,
 ) -> Result<(), Violation> {
-    let servers = [cluster.trusted(), cluster.balancers.borrow().clone()].concat();
+    let servers = [cluster.trusted_members(), cluster.balancers.borrow().clone()].concat();
     let Some(asked) = site.pick(&servers) else { return Ok(()) };
     let status = format!("status --endpoints {}", address(&asked));
     let is_gone = |node: &Rc<Server>| {
-        cluster.configurations().iter().all(|voters| voters.contains(node))
+        cluster.voter_sets().iter().all(|voters| voters.contains(node))
             && (node.is_empty.get()
                 || node.is_foreign.get()
                 || !node.is_enabled.get()
-                || nemesis.has_silenced(node))
+                || nemesis.is_unresponsive(node))
     };
     if let Some(gone) = cluster.nodes().into_iter().find(is_gone) {
         site.count(Kind::GoneVoterCheck);
         site.world.sleep(DETECTION_TIME).await;
-        if site.command(&site.observer, &status).await.exit_code == 0 && is_gone(&gone) {
+        if site.run_command(&site.observer, &status).await.exit_code == 0 && is_gone(&gone) {
             return Err(format!("honesty: {gone} is gone, but `{status}` succeeds"));
         }
-    } else if cluster.trusted().len() < cluster.nodes().len() {
+    } else if cluster.trusted_members().len() < cluster.nodes().len() {
         // The leader may be among those that cannot be asked.
-    } else if !writes_within(site, cluster, &cluster.trusted(), OUTAGE).await {
+    } else if !can_write_within(site, cluster, &cluster.trusted_members(), OUTAGE).await {
         site.count(Kind::OutageCheck);
-        let is_well = site.command(&site.observer, &status).await.exit_code == 0;
-        if is_well && !writes_within(site, cluster, &cluster.trusted(), OUTAGE).await {
+        let is_well = site.run_command(&site.observer, &status).await.exit_code == 0;
+        if is_well && !can_write_within(site, cluster, &cluster.trusted_members(), OUTAGE).await {
             return Err(format!("honesty: no write succeeds, but `{status}` does"));
         }
     }
@@ -137,20 +137,27 @@ pub(crate) async fn check_honesty(
 }
 
 /// Without faults, all members must catch up and agree, and explain all that the clients saw.
-pub(crate) async fn check_outcome(site: &Site, cluster: &Cluster) -> Result<(), Violation> {
+pub(crate) async fn check_final_state(
+    site: &RunContext,
+    cluster: &Cluster,
+) -> Result<(), Violation> {
     let stopped = site.world.timeout(3 * LIVENESS_BOUND, cluster.stop_clients()).await;
     stopped.ok_or("liveness: without faults, a client gets no certain answer")?;
     let members = cluster.members.borrow().clone();
     check_status(site, &members).await?;
     check_replicas(site, &cluster.history, &members, None).await?;
-    check_agreement(site, &cluster.history, &members).await?;
+    check_convergence(site, &cluster.history, &members).await?;
     check_history(&cluster.history)
 }
 
 /// Without faults, `status` must succeed.
-pub(crate) async fn check_status(site: &Site, members: &[Rc<Server>]) -> Result<(), Violation> {
+pub(crate) async fn check_status(
+    site: &RunContext,
+    members: &[Rc<Server>],
+) -> Result<(), Violation> {
     let run = async |line: &str| {
-        site.command(&site.observer, &format!("{line} --endpoints {}", endpoints(members))).await
+        site.run_command(&site.observer, &format!("{line} --endpoints {}", endpoints(members)))
+            .await
     };
     let mut ended = run("status --wait 1m").await;
     if ended.exit_code != 0
@@ -175,8 +182,8 @@ pub(crate) fn check_history(history: &History) -> Result<(), Violation> {
 }
 
 /// Compares the own states of the nodes. A late copy of a write may still arrive, so it tries again.
-async fn check_agreement(
-    site: &Site,
+async fn check_convergence(
+    site: &RunContext,
     history: &History,
     nodes: &[Rc<Server>],
 ) -> Result<(), Violation> {
@@ -197,7 +204,7 @@ async fn check_agreement(
 
 /// Reads everything at each node into the history, as of the ticks `during` if given.
 pub(crate) async fn check_replicas(
-    site: &Site,
+    site: &RunContext,
     history: &History,
     nodes: &[Rc<Server>],
     during: Option<(u64, u64)>,

@@ -13,10 +13,10 @@ use crate::kinds::Kind;
 use crate::nemesis::Nemesis;
 use crate::operator::Operator;
 use crate::oracles::{
-    LIVENESS_BOUND, check_history, check_honesty, check_liveness, check_outcome, check_replicas,
-    check_status, writes_within,
+    LIVENESS_BOUND, can_write_within, check_final_state, check_history, check_liveness,
+    check_replicas, check_status, check_status_shows_faults,
 };
-use crate::site::{Site, Violation};
+use crate::site::{RunContext, Violation};
 
 /// For how long faults and procedures begin.
 const FAULTY_TIME: Duration = Duration::from_secs(60);
@@ -47,10 +47,11 @@ pub fn run(seed: u64, is_verbose: bool) -> Report {
         if is_verbose {
             world.trace_verbosely();
         }
-        let (site, history) = (Rc::new(Site::new(world.clone())), History::new("a"));
+        let (site, history) = (Rc::new(RunContext::new(world.clone())), History::new("a"));
         world.set_idle_interval(Duration::from_millis(if site.one_in(8) { 10 } else { 50 }));
         let outcome =
-            match select(Box::pin(live(&site, &history)), Box::pin(supervise(&site))).await {
+            match select(Box::pin(run_scenario(&site, &history)), Box::pin(supervise(&site))).await
+            {
                 Either::Left((outcome, _)) => outcome.err(),
                 Either::Right((violation, _)) => Some(violation),
             };
@@ -67,7 +68,7 @@ pub fn run(seed: u64, is_verbose: bool) -> Report {
 }
 
 /// Starts and restarts the processes, until one ends without a reason.
-async fn supervise(site: &Site) -> Violation {
+async fn supervise(site: &RunContext) -> Violation {
     loop {
         let servers = site.servers.borrow().clone();
         if let Err(violation) =
@@ -83,13 +84,13 @@ async fn supervise(site: &Site) -> Violation {
     }
 }
 
-async fn live(site: &Rc<Site>, history: &History) -> Result<(), Violation> {
+async fn run_scenario(site: &Rc<RunContext>, history: &History) -> Result<(), Violation> {
     let size = site.pick(&[1, 3, 3, 3, 4, 5]).unwrap_or_default();
     let cluster = Cluster::new(site, "game", &Vec::from_iter(1..=size), history.clone());
     let mut strangers = Vec::new();
     if site.one_in(3) {
         site.count(Kind::SecondCluster);
-        let ids = if site.one_in(4) { vec![1, 2, 3] } else { vec![site.number(1..=3)] };
+        let ids = if site.one_in(4) { vec![1, 2, 3] } else { vec![site.random_in(1..=3)] };
         strangers = Cluster::new(site, "game", &ids, History::new("x")).members.take();
         for stranger in &strangers {
             stranger.is_enabled.set(true);
@@ -98,43 +99,43 @@ async fn live(site: &Rc<Site>, history: &History) -> Result<(), Violation> {
     }
     let (mut nemesis, operator) = (Nemesis::new(site, strangers), Operator::new(site));
     launch(site, &cluster).await?;
-    if !operator.restores() {
-        return endure(site, &cluster, &mut nemesis, &operator, FAULTY_TIME).await;
+    if !operator.will_restore() {
+        return run_faults_and_check(site, &cluster, &mut nemesis, &operator, FAULTY_TIME).await;
     }
-    endure_faults(site, &cluster, &mut nemesis, &operator, FAULTY_TIME / 2).await?;
-    let restored = restore(site, &cluster, &mut nemesis, &operator).await?;
-    endure(site, &restored, &mut nemesis, &operator, FAULTY_TIME / 2).await
+    run_faults(site, &cluster, &mut nemesis, &operator, FAULTY_TIME / 2).await?;
+    let restored = restore_backup(site, &cluster, &mut nemesis, &operator).await?;
+    run_faults_and_check(site, &restored, &mut nemesis, &operator, FAULTY_TIME / 2).await
 }
 
 /// Starts nodes, balancers and clients.
-async fn launch(site: &Site, cluster: &Rc<Cluster>) -> Result<(), Violation> {
+async fn launch(site: &RunContext, cluster: &Rc<Cluster>) -> Result<(), Violation> {
     for node in site.shuffled(cluster.nodes()) {
         node.is_enabled.set(true);
-        site.wait(1..=500).await;
+        site.sleep_random(1..=500).await;
     }
-    (0..site.number(1..=2)).for_each(|_| cluster.add_balancer());
+    (0..site.random_in(1..=2)).for_each(|_| cluster.add_balancer());
     cluster.start_clients();
-    if cluster.trusted().len() == cluster.nodes().len() {
+    if cluster.trusted_members().len() == cluster.nodes().len() {
         // Until then, a founder that loses its disk or its place is no member to replace.
         check_status(site, &cluster.nodes()).await?;
     }
     Ok(())
 }
 
-async fn endure(
-    site: &Site,
+async fn run_faults_and_check(
+    site: &RunContext,
     cluster: &Cluster,
     nemesis: &mut Nemesis,
     operator: &Operator,
     time: Duration,
 ) -> Result<(), Violation> {
-    endure_faults(site, cluster, nemesis, operator, time).await?;
-    check_outcome(site, cluster).await
+    run_faults(site, cluster, nemesis, operator, time).await?;
+    check_final_state(site, cluster).await
 }
 
 /// Faults and procedures at the same time, with checks between. At the end all faults have ended.
-async fn endure_faults(
-    site: &Site,
+async fn run_faults(
+    site: &RunContext,
     cluster: &Cluster,
     nemesis: &mut Nemesis,
     operator: &Operator,
@@ -143,56 +144,60 @@ async fn endure_faults(
     let until = site.world.now() + time;
     let faults = async {
         while site.world.now() < until {
-            nemesis.rage(cluster, site.time(1000..=16_000)).await;
+            nemesis.inject_faults_for(cluster, site.random_duration(1000..=16_000)).await;
             operator.is_frozen.set(true);
             if site.one_in(5) {
-                nemesis.leave_minority_alone(cluster);
-                site.wait(2000..=8000).await;
+                nemesis.run_minority_only(cluster);
+                site.sleep_random(2000..=8000).await;
             }
             if site.one_in(3) {
-                check_honesty(site, cluster, nemesis).await?;
+                check_status_shows_faults(site, cluster, nemesis).await?;
             }
             check_liveness(site, cluster, nemesis).await?;
             operator.is_frozen.set(false);
         }
-        nemesis.end_all();
+        nemesis.heal_all();
         Ok::<_, Violation>(())
     };
-    let both = try_join(faults, operator.work(cluster, until));
+    let both = try_join(faults, operator.run_procedures(cluster, until));
     let ended = site.world.timeout(time + 6 * LIVENESS_BOUND, both).await;
     ended.ok_or("liveness: without faults, a procedure of the manual does not end")?.map(drop)
 }
 
 /// Saves a backup. Returns the ticks between which it was taken.
-async fn save(site: &Site, cluster: &Cluster, name: &str) -> Result<(u64, u64), Violation> {
+async fn save_backup(
+    site: &RunContext,
+    cluster: &Cluster,
+    name: &str,
+) -> Result<(u64, u64), Violation> {
     let line = format!("backup save $BACKUPS/{name} --endpoints {}", endpoints(&cluster.servers()));
     let deadline = site.world.now() + LIVENESS_BOUND;
     while site.world.now() < deadline {
         let begin = cluster.history.tick();
-        if site.command(&site.observer, &line).await.exit_code == 0 {
+        if site.run_command(&site.observer, &line).await.exit_code == 0 {
             return Ok((begin, cluster.history.tick()));
         }
-        site.wait(200..=1000).await;
+        site.sleep_random(200..=1000).await;
     }
     Err(format!("liveness: without faults, `{line}` fails"))
 }
 
 /// "Restore" of the manual. The new cluster must have the state as of the backup.
-async fn restore(
-    site: &Rc<Site>,
+async fn restore_backup(
+    site: &Rc<RunContext>,
     old: &Cluster,
     nemesis: &mut Nemesis,
     operator: &Operator,
 ) -> Result<Rc<Cluster>, Violation> {
-    let first = ("first", save(site, old, "first").await?);
-    writes_within(site, old, &old.trusted(), LIVENESS_BOUND).await;
-    site.wait(100..=2000).await;
-    let second = ("second", save(site, old, "second").await?);
+    let first = ("first", save_backup(site, old, "first").await?);
+    can_write_within(site, old, &old.trusted_members(), LIVENESS_BOUND).await;
+    site.sleep_random(100..=2000).await;
+    let second = ("second", save_backup(site, old, "second").await?);
     let ((right, taken), (wrong, _)) =
         if site.one_in(2) { (first, second) } else { (second, first) };
-    check_outcome(site, old).await?;
+    check_final_state(site, old).await?;
     old.servers().iter().for_each(|it| it.retire());
-    site.retired().iter().for_each(|it| it.is_foreign.set(true));
+    site.retired_servers().iter().for_each(|it| it.is_foreign.set(true));
     site.count(Kind::Restore);
     let name = "second";
     let new = Cluster::new(site, name, &[1, 2, 3], History::new("b").without_default_board());
@@ -215,20 +220,20 @@ async fn restore(
             "backup restore $BACKUPS/{file} --cluster {name} --id {id} --data-dir /data --peers {peers}"
         );
         node.claim_address(&site.servers.borrow());
-        let ended = site.command(&node.machine, &line).await;
+        let ended = site.run_command(&node.machine, &line).await;
         (ended.exit_code == 0).then_some(()).ok_or(format!("`{line}` fails: {}", ended.output))?;
         node.machine.kill();
     }
     launch(site, &new).await?;
     check_liveness(site, &new, nemesis).await?;
-    nemesis.end_all();
+    nemesis.heal_all();
     site.world.sleep(Duration::from_secs(5)).await;
-    check_replicas(site, &old.history, &new.trusted(), Some(taken)).await?;
+    check_replicas(site, &old.history, &new.trusted_members(), Some(taken)).await?;
     // It should answer nothing.
     let _ = check_replicas(site, &old.history, odd.as_slice(), Some(taken)).await;
     check_history(&old.history).map_err(|why| format!("after the restore: {why}"))?;
     if let Some(odd) = odd {
-        check_honesty(site, &new, nemesis).await?;
+        check_status_shows_faults(site, &new, nemesis).await?;
         let replaced = site.world.timeout(3 * LIVENESS_BOUND, operator.replace(&new, &odd)).await;
         replaced.ok_or("liveness: a node that was restored wrongly cannot be replaced")?;
     }

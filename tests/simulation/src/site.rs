@@ -21,7 +21,7 @@ const ADDRESSES_MAX: usize = 20;
 /// A broken promise, in words.
 pub(crate) type Violation = String;
 
-pub(crate) struct Site {
+pub(crate) struct RunContext {
     pub(crate) world: World,
     rng: RefCell<Rng>,
     /// The machine of clients and operator. Its links fail like all others.
@@ -36,7 +36,7 @@ pub(crate) struct Site {
     backups: TempDir,
 }
 
-impl Site {
+impl RunContext {
     pub(crate) fn new(world: World) -> Self {
         Self {
             rng: RefCell::new(Rng::with_seed(world.random())),
@@ -58,19 +58,19 @@ impl Site {
         self.rng.borrow_mut().u32(..times) == 0
     }
 
-    pub(crate) fn number(&self, range: RangeInclusive<u64>) -> u64 {
+    pub(crate) fn random_in(&self, range: RangeInclusive<u64>) -> u64 {
         self.rng.borrow_mut().u64(range)
     }
 
     /// A time between so many milliseconds, of which each order of magnitude is equally likely.
-    pub(crate) fn time(&self, millis: RangeInclusive<u64>) -> Duration {
+    pub(crate) fn random_duration(&self, millis: RangeInclusive<u64>) -> Duration {
         let (min, max) = millis.into_inner();
-        let doublings = self.number(0..=u64::from((max / min).ilog2()));
-        Duration::from_millis(self.number(min << doublings..=max.min(min << (doublings + 1))))
+        let doublings = self.random_in(0..=u64::from((max / min).ilog2()));
+        Duration::from_millis(self.random_in(min << doublings..=max.min(min << (doublings + 1))))
     }
 
-    pub(crate) async fn wait(&self, millis: RangeInclusive<u64>) {
-        self.world.sleep(self.time(millis)).await;
+    pub(crate) async fn sleep_random(&self, millis: RangeInclusive<u64>) {
+        self.world.sleep(self.random_duration(millis)).await;
     }
 
     pub(crate) fn pick<T: Clone>(&self, items: &[T]) -> Option<T> {
@@ -84,28 +84,29 @@ impl Site {
 
     /// Swarm testing: a run has only some kinds, and some of those more often. It reaches states
     /// that an even mix of all would keep undoing.
-    pub(crate) fn swarm(&self, kinds: &[Kind]) -> Vec<Kind> {
-        let left_out = self.number(0..=3);
-        let times = || if self.number(0..=4) < left_out { 0 } else { 1 << self.number(0..=2) };
+    pub(crate) fn swarm_subset(&self, kinds: &[Kind]) -> Vec<Kind> {
+        let left_out = self.random_in(0..=3);
+        let times =
+            || if self.random_in(0..=4) < left_out { 0 } else { 1 << self.random_in(0..=2) };
         kinds.iter().flat_map(|&kind| std::iter::repeat_n(kind, times())).collect()
     }
 
-    pub(crate) fn retired(&self) -> Vec<Rc<Server>> {
+    pub(crate) fn retired_servers(&self) -> Vec<Rc<Server>> {
         self.servers.borrow().iter().filter(|it| it.is_retired.get()).cloned().collect()
     }
 
     /// The retired machines that have data. An empty one would be as good as any new node.
-    pub(crate) fn bootable(&self) -> Vec<Rc<Server>> {
-        self.retired().into_iter().filter(|it| !it.is_empty.get()).collect()
+    pub(crate) fn retired_with_data(&self) -> Vec<Rc<Server>> {
+        self.retired_servers().into_iter().filter(|it| !it.is_empty.get()).collect()
     }
 
     /// An address that no server in use has. A retired machine may have it.
-    pub(crate) fn address(&self) -> IpAddr {
+    pub(crate) fn allocate_address(&self) -> IpAddr {
         let is_free = |ip: &IpAddr| {
             self.servers.borrow().iter().all(|it| it.is_retired.get() || it.home.get() != *ip)
         };
         // A stranger may have borrowed one.
-        let retired = self.retired().into_iter().filter(|it| it.impostors.get() == 0);
+        let retired = self.retired_servers().into_iter().filter(|it| it.impostors.get() == 0);
         let retired: Vec<_> = retired.map(|it| it.home.get()).filter(is_free).collect();
         let must_reuse = self.addresses_used.get() >= ADDRESSES_MAX;
         self.pick(&retired).filter(|_| must_reuse || self.one_in(4)).unwrap_or_else(|| {
@@ -115,12 +116,12 @@ impl Site {
     }
 
     /// Whether a procedure that needs some new addresses can begin.
-    pub(crate) fn has_addresses(&self) -> bool {
+    pub(crate) fn has_free_addresses(&self) -> bool {
         self.addresses_used.get() < ADDRESSES_MAX
     }
 
     /// Runs a command of the program on this machine. `$BACKUPS` is a directory.
-    pub(crate) async fn command(&self, machine: &Machine, line: &str) -> Embedded {
+    pub(crate) async fn run_command(&self, machine: &Machine, line: &str) -> Embedded {
         let backups = self.backups.path().to_string_lossy().into_owned();
         let args = line.split(' ').map(|word| word.replace("$BACKUPS", &backups)).collect();
         tracing::info!("{machine:?} runs: {line}");

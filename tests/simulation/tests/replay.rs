@@ -3,7 +3,7 @@
 use std::process::{Command, Stdio};
 
 #[test]
-fn seed_in_two_processes_gives_the_same_trace() {
+fn same_seed_gives_same_trace_across_processes() {
     let start = || {
         let mut command = Command::new(env!("CARGO_BIN_EXE_simulate-service"));
         command.args(["--replay", "3"]).stdout(Stdio::piped()).spawn().unwrap()

@@ -27,11 +27,11 @@ pub(super) fn resolve(
         (_, Some(dir)) if !is_stream(dir) => Some(dir.join(text)),
         _ => Some(by_working_dir.clone()),
     };
-    choose(key, meant, by_working_dir)
+    choose_location(key, meant, by_working_dir)
 }
 
 /// Chooses between the place that is `meant`, if it is known, and the one below the working directory.
-fn choose(
+fn choose_location(
     key: &str,
     meant: Option<PathBuf>,
     other: PathBuf,

@@ -10,7 +10,7 @@ use raft_grpc::{LogIndex, LogPosition, Term, Timestamp};
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::super::list::{List, Subscription};
+use super::super::list::{Subscription, TopList};
 use super::super::messages;
 use super::*;
 
@@ -23,7 +23,7 @@ pub(crate) struct Row {
 }
 
 /// Applies the data of a `delta`, as a client does.
-pub(crate) fn change(list: &mut Vec<Row>, ranking: Ranking, data: &Value) {
+pub(crate) fn apply_delta(list: &mut Vec<Row>, ranking: Ranking, data: &Value) {
     let rows = data["rows"].as_array().unwrap();
     let named = rows.iter().map(|row| &row["player"]).chain(data["gone"].as_array().unwrap());
     let named: Vec<&str> = named.map(|name| name.as_str().unwrap()).collect();
@@ -46,14 +46,14 @@ pub(crate) fn change(list: &mut Vec<Row>, ranking: Ranking, data: &Value) {
     }
 }
 
-pub(crate) fn data(event: &[u8]) -> Value {
+pub(crate) fn event_data(event: &[u8]) -> Value {
     let text = std::str::from_utf8(event).unwrap();
     let data = text.lines().find_map(|line| line.strip_prefix("data: ")).unwrap();
     serde_json::from_str(data).unwrap()
 }
 
-pub(crate) fn rows(list: &List) -> Vec<Row> {
-    let told = data(&messages::snapshot(LogIndex(1), list));
+pub(crate) fn rows(list: &TopList) -> Vec<Row> {
+    let told = event_data(&messages::snapshot(LogIndex(1), list));
     Vec::deserialize(&told["rows"]).unwrap()
 }
 
@@ -63,7 +63,7 @@ fn apply(state: &mut Leaderboard, index: u64, change: &Change<'_>) {
 }
 
 /// Scores of players; `None` removes the player.
-fn steps() -> impl Strategy<Value = Vec<(String, Option<i64>)>> {
+fn arb_steps() -> impl Strategy<Value = Vec<(String, Option<i64>)>> {
     let score = prop_oneof![4 => (-4_i64..=4).prop_map(Some), 1 => Just(None)];
     prop::collection::vec(("[a-l]", score), 0..40)
 }
@@ -72,11 +72,11 @@ proptest! {
     /// A delta turns any state of a board into any other one, including ranks, even if the first
     /// state is read from the history of the second.
     #[test]
-    fn a_delta_makes_the_new_list_of_the_old_one(
+    fn delta_applied_to_old_list_yields_new_list(
         ranking in prop::sample::select(&RANKINGS[..]),
         size in 1_usize..=8,
-        before in steps(),
-        after in steps(),
+        before in arb_steps(),
+        after in arb_steps(),
     ) {
         let wanted = Subscription { board: BoardId::new("b").unwrap(), season: None, rows: size };
         let mut state = Leaderboard::default();
@@ -98,42 +98,42 @@ proptest! {
                 apply(state, index, &change);
             }
             let (origin, scores) = wanted.find(state).unwrap();
-            (LogIndex(index), List::of(origin, scores, size))
+            (LogIndex(index), TopList::from_scores(origin, scores, size))
         };
         let (was_at, old) = go(&mut state, &before);
         let (is_at, new) = go(&mut state, &after);
         let mut client = rows(&old);
-        match between(old.places(), &new.lines) {
+        match diff(old.places(), &new.lines) {
             None => prop_assert_eq!(&old, &new),
             Some(delta) => {
                 prop_assert!(delta.rows.len() <= after.len(), "who moved nobody is not named");
-                change(&mut client, ranking.unwrap(), &data(&messages::delta(is_at, &delta)));
+                apply_delta(&mut client, ranking.unwrap(), &event_data(&messages::delta(is_at, &delta)));
             }
         }
         prop_assert_eq!(client, rows(&new));
 
         let (_, scores) = wanted.find(&state).unwrap();
         let remembered = scores.top_at(was_at, size).unwrap();
-        prop_assert_eq!(between(remembered.into_iter(), &new.lines), between(old.places(), &new.lines));
+        prop_assert_eq!(diff(remembered.into_iter(), &new.lines), diff(old.places(), &new.lines));
     }
 }
 
 #[test]
-fn who_enters_at_the_top_is_told_in_one_line() {
+fn new_top_player_yields_single_row_delta() {
     let mut state = Leaderboard::default();
     let mut submit = |index: u64, player: &str, score| {
         let scores = vec![Submission { player, score: Score::new(score).unwrap(), metadata: None }];
         apply(&mut state, index, &Change::Submit { board: "default", season: None, scores });
         let wanted = Subscription { board: BoardId::default(), season: None, rows: 100 };
         let (origin, scores) = wanted.find(&state).unwrap();
-        List::of(origin, scores, 100)
+        TopList::from_scores(origin, scores, 100)
     };
     let mut before = None;
     for place in 1..=100 {
         before = Some(submit(place, &format!("player {place}"), 1000 - place.cast_signed()));
     }
     let (before, after) = (before.unwrap(), submit(101, "zoë", 5000));
-    let delta = between(before.places(), &after.lines).unwrap();
+    let delta = diff(before.places(), &after.lines).unwrap();
     let message = messages::delta(LogIndex(101), &delta);
     let expected = "event: delta\nid: 101\ndata: {\"index\":101,\"gone\":[\"player 100\"],\
                     \"rows\":[{\"at\":0,\"player\":\"zoë\",\"score\":5000}]}\n\n";

@@ -15,11 +15,11 @@ use leaderboard_app_state::snapshot::Captured;
 use raft_grpc::{LogPosition, MissingLog, RaftHandle, StateMachine as _, Timestamp};
 
 use crate::rest::support::api::Api;
-use crate::rest::support::download::Slot;
+use crate::rest::support::download::DownloadPermit;
 use crate::rest::support::params::Params;
 use crate::rest::support::problem::{Code, Problem};
-use crate::rest::support::read::{PARAMETER, Reading};
-use crate::rest::support::response::reflects;
+use crate::rest::support::read::{PARAMETER, ReadOptions};
+use crate::rest::support::response::set_position_headers;
 
 /// Maximum number of backups at once: each keeps its version of the state until it is sent.
 pub(crate) const BACKUPS_MAX: usize = 2;
@@ -27,15 +27,15 @@ pub(crate) const BACKUPS_MAX: usize = 2;
 /// Sends all writes that were acknowledged before the request. A request may accept this node's own
 /// state instead, which needs no majority. Other requests do not wait for it.
 pub(crate) async fn backup(api: Arc<Api>, request: Request) -> Result<Response, Problem> {
-    let mut params = Params::of_query(request.uri().query(), &[PARAMETER])?;
-    let reading = Reading::of(&request, &mut params, api.request_timeout)?;
-    let slot = Slot::take(&api, &api.backups, BACKUPS_MAX, "backups")?;
+    let mut params = Params::from_query(request.uri().query(), &[PARAMETER])?;
+    let reading = ReadOptions::from_request(&request, &mut params, api.request_timeout)?;
+    let slot = DownloadPermit::acquire(&api, &api.backups, BACKUPS_MAX, "backups")?;
     let (position, latest, state, level) = {
-        let (state, level) = reading.state(&api).await?;
+        let (state, level) = reading.read_state(&api).await?;
         (state.applied(), state.latest(), state.capture(), level)
     };
     let (position, latest, state) = match api.raft.missing_log() {
-        Some(_) => with_whole_log(api.raft.clone()).await?,
+        Some(_) => capture_after_full_replay(api.raft.clone()).await?,
         None => (position, latest, state),
     };
     let status = api.raft.status();
@@ -44,17 +44,17 @@ pub(crate) async fn backup(api: Arc<Api>, request: Request) -> Result<Response, 
         // empty file would pass for a backup.
         let detail = "This node has no committed state to save yet. It needs to hear from a \
             majority first.";
-        return Err(Problem::try_again(Code::NoLeader, detail));
+        return Err(Problem::retryable(Code::NoLeader, detail));
     }
     let since_epoch =
         raft_env::wall_clock().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
     let taken = Timestamp(u64::try_from(since_epoch.as_millis()).unwrap_or_default());
     // The leader's clock may be ahead.
     let head = Head { cluster: status.cluster, position, taken: taken.max(latest) };
-    let mut response = Response::new(slot.send(move |to| backup::write(&head, &state, to)));
-    reflects(&mut response, position);
+    let mut response = Response::new(slot.stream_body(move |to| backup::write(&head, &state, to)));
+    set_position_headers(&mut response, position);
     let headers = response.headers_mut();
-    headers.insert(CONSISTENCY, level.header());
+    headers.insert(CONSISTENCY, level.header_value());
     headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/octet-stream"));
     let name = format!("attachment; filename=\"leaderboard-{}.backup\"", position.index.0);
     headers.insert(CONTENT_DISPOSITION, name.parse().expect("digits are fit for a header"));
@@ -63,7 +63,7 @@ pub(crate) async fn backup(api: Arc<Api>, request: Request) -> Result<Response, 
 
 /// The state after the whole log of a node whose files are missing. No leader will tell it which of
 /// its last entries were acknowledged, and there may be no other copy of them.
-async fn with_whole_log(
+async fn capture_after_full_replay(
     raft: RaftHandle<Leaderboard>,
 ) -> Result<(LogPosition, Timestamp, Captured), Problem> {
     let apply = move || {
@@ -80,16 +80,17 @@ async fn with_whole_log(
         (position, state.latest(), state.capture())
     };
     let applied = raft_env::task::spawn_blocking(apply).await;
-    applied
-        .map_err(|error| Problem::refused(Code::Internal, format!("The backup failed: {error}.")))
+    applied.map_err(|error| {
+        Problem::client_error(Code::Internal, format!("The backup failed: {error}."))
+    })
 }
 
 pub(crate) fn describe(document: &mut Document) {
     document
         .operation(&routes::TAKE_BACKUP, "takeBackup", "Download a backup")
-        .about("Start a new cluster from it with `leaderboard backup restore`.")
-        .follows()
-        .fresh_as_asked()
-        .answers_with("application/octet-stream", "The file")
-        .end();
+        .with_description("Start a new cluster from it with `leaderboard backup restore`.")
+        .streaming_read()
+        .with_consistency()
+        .media_response("application/octet-stream", "The file")
+        .finish();
 }

@@ -21,13 +21,13 @@ use serde_json::{Value, json};
 use super::events;
 use super::operations::refuse_if_stopping;
 use crate::member_metadata;
-use crate::rest::support::api::{Api, id_text};
+use crate::rest::support::api::{Api, format_id};
 use crate::rest::support::memory::Usage;
 use crate::rest::support::params::Params;
 use crate::rest::support::problem::{Code, Problem};
 use crate::rest::support::request::Deadline;
 use crate::rest::support::response::json;
-use crate::tasks::disk_space::Room;
+use crate::tasks::disk_space::DiskSpace;
 use crate::tasks::summary::Summary;
 
 /// How long `/readyz` waits for a leader to confirm a read, unless the request says less.
@@ -105,7 +105,7 @@ struct Queues {
 }
 
 impl Queues {
-    const fn of(depths: &QueueDepths) -> Self {
+    const fn from_depths(depths: &QueueDepths) -> Self {
         Self {
             proposals: depths.proposals,
             proposals_in_log: depths.proposals_in_log,
@@ -146,7 +146,7 @@ struct Missing {
 }
 
 impl Log {
-    fn of(status: &LogStatus, missing: Option<&MissingLog>, applied: LogPosition) -> Self {
+    fn from_status(status: &LogStatus, missing: Option<&MissingLog>, applied: LogPosition) -> Self {
         let LogStatus { space, limping_until, stats, backlog_bytes, .. } = status;
         Self {
             space: match space {
@@ -174,8 +174,8 @@ struct Disk {
     total_bytes: u64,
 }
 
-impl From<Room> for Disk {
-    fn from(Room { free_bytes, total_bytes }: Room) -> Self {
+impl From<DiskSpace> for Disk {
+    fn from(DiskSpace { free_bytes, total_bytes }: DiskSpace) -> Self {
         Self { free_bytes, total_bytes }
     }
 }
@@ -210,15 +210,16 @@ struct Link {
 
 /// This node's view of the cluster. It answers immediately from local state, with or without a
 /// leader.
-pub(crate) async fn cluster(api: Arc<Api>, request: Request) -> Result<Response, Problem> {
-    Params::of_query(request.uri().query(), &[])?;
-    let Summary { applied, digest, difference, ahead } = api.summaries.newest().await;
+pub(crate) async fn get_cluster(api: Arc<Api>, request: Request) -> Result<Response, Problem> {
+    Params::from_query(request.uri().query(), &[])?;
+    let Summary { applied, digest, difference, ahead } = api.summaries.current_or_cached().await;
     let status = api.raft.status();
     let raft = &status.raft;
     // The published status may be a moment older than the state machine.
     let commit = raft.commit.max(applied.index);
     let addresses = api.raft.addresses();
-    let members = raft.membership.nodes().map(|id| member(&api, &status, &addresses, id)).collect();
+    let members =
+        raft.membership.nodes().map(|id| member_status(&api, &status, &addresses, id)).collect();
     let links = status.peers.iter().map(|link| Link {
         id: link.id.get(),
         address: link.address.clone(),
@@ -240,8 +241,8 @@ pub(crate) async fn cluster(api: Arc<Api>, request: Request) -> Result<Response,
         snapshot_index: raft.snapshot.map_or(0, |snapshot| snapshot.position.index.0),
         digest: digest.to_string(),
         diverged: difference.map(Diverged::from),
-        incarnation: id_text(status.incarnation),
-        cluster_id: status.cluster_id.map(|id| id_text(id.get())),
+        incarnation: format_id(status.incarnation),
+        cluster_id: status.cluster_id.map(|id| format_id(id.get())),
         bootstrapping: is_bootstrapping(&status),
         joining: status.joining.map(|why| match why {
             Joining::Replacement => "replacement",
@@ -252,14 +253,14 @@ pub(crate) async fn cluster(api: Arc<Api>, request: Request) -> Result<Response,
             Stall::Replication => "replication",
             _ => "commit",
         }),
-        build: Build::own(),
+        build: Build::current(),
         links: links.collect(),
         boards_ahead_seconds: ahead.as_secs(),
-        log: Log::of(&status.log, api.raft.missing_log(), applied),
-        disk: api.disk.last().map(Disk::from),
+        log: Log::from_status(&status.log, api.raft.missing_log(), applied),
+        disk: api.disk.latest().map(Disk::from),
         memory: api.memory.usage(),
-        queues: Queues::of(&status.queues),
-        events: events::last(&api),
+        queues: Queues::from_depths(&status.queues),
+        events: events::recent_events(&api),
         cluster: status.cluster,
     }))
 }
@@ -272,7 +273,7 @@ fn is_bootstrapping(status: &NodeStatus) -> bool {
         && members.nodes().any(|id| members.directory(id).is_none())
 }
 
-fn member(
+fn member_status(
     api: &Api,
     status: &NodeStatus,
     addresses: &BTreeMap<NodeId, (String, String)>,
@@ -280,7 +281,7 @@ fn member(
 ) -> Member {
     let (raft_address, http) = match addresses.get(&id) {
         Some((address, told)) => {
-            (Some(address.clone()), member_metadata::http(told).map(str::to_owned))
+            (Some(address.clone()), member_metadata::http_address(told).map(str::to_owned))
         }
         None => (None, None),
     };
@@ -318,10 +319,10 @@ struct Alive {
 
 /// Reports that the process runs and answers, but nothing about the cluster.
 pub(crate) async fn livez(api: Arc<Api>, _: Request) -> Result<Response, Problem> {
-    Ok(alive(api.node))
+    Ok(liveness_response(api.node))
 }
 
-pub(crate) fn alive(node: NodeId) -> Response {
+pub(crate) fn liveness_response(node: NodeId) -> Response {
     json(&Alive { status: "alive", node: node.get() })
 }
 
@@ -335,14 +336,14 @@ struct Ready {
 /// Reports whether this node can serve now: linearizable reads, and so writes too, or with
 /// `level=stale` reads of its own state.
 pub(crate) async fn readyz(api: Arc<Api>, request: Request) -> Result<Response, Problem> {
-    let deadline = Deadline::of(request.headers(), READY_TIMEOUT)?;
-    let mut params = Params::of_query(request.uri().query(), &["level"])?;
+    let deadline = Deadline::from_headers(request.headers(), READY_TIMEOUT)?;
+    let mut params = Params::from_query(request.uri().query(), &["level"])?;
     let level = match params.text("level")?.as_deref() {
         None | Some("linearizable") => "linearizable",
         Some("stale") => "stale",
         Some(_) => {
             let detail = "`level` must be `linearizable` or `stale`.";
-            return Err(Problem::refused(Code::OutOfRange, detail));
+            return Err(Problem::client_error(Code::OutOfRange, detail));
         }
     };
     refuse_if_stopping(&api)?;
@@ -350,23 +351,23 @@ pub(crate) async fn readyz(api: Arc<Api>, request: Request) -> Result<Response, 
     if !raft.membership.contains(api.node) {
         // Its state gets older and older, or is still empty.
         let detail = "This node was removed from the cluster, or has not been added to it yet; use another one.";
-        return Err(Problem::try_again(Code::NotAMember, detail));
+        return Err(Problem::retryable(Code::NotAMember, detail));
     }
     // A leader that cannot commit still has a state to read.
     if let Some(stall) = stall.filter(|stall| *stall == Stall::Apply || level != "stale") {
         let detail = format!("This node makes no progress: {stall}.");
-        return Err(Problem::try_again(Code::Stalled, detail));
+        return Err(Problem::retryable(Code::Stalled, detail));
     }
     if !raft.loaded {
         let (applied, commit) = (raft.applied, raft.commit);
         let detail = format!(
             "This node is loading its state, and has applied the log up to index {applied} of {commit}; use another one."
         );
-        return Err(Problem::try_again(Code::Loading, detail));
+        return Err(Problem::retryable(Code::Loading, detail));
     }
     if level == "linearizable" {
-        let read = api.raft.read_within(Consistency::Linearizable, deadline.left()).await;
-        drop(read.map_err(Problem::of_read)?);
+        let read = api.raft.read_within(Consistency::Linearizable, deadline.remaining()).await;
+        drop(read.map_err(Problem::from_read_error)?);
     }
     Ok(json(&Ready { status: "ready", node: api.node.get(), level }))
 }
@@ -374,23 +375,23 @@ pub(crate) async fn readyz(api: Arc<Api>, request: Request) -> Result<Response, 
 pub(crate) fn describe(document: &mut Document) {
     document
         .operation(&routes::CLUSTER, "cluster", "State of the cluster")
-        .about("Answers at once, with or without a leader.")
-        .answers(StatusCode::OK, "The cluster as this node sees it", &Cluster::example())
-        .end();
+        .with_description("Answers at once, with or without a leader.")
+        .json_response(StatusCode::OK, "The cluster as this node sees it", &Cluster::example())
+        .finish();
     document
         .operation(&routes::LIVEZ, "alive", "Is the process alive?")
-        .answers(StatusCode::OK, "The node runs", &Alive { status: "alive", node: 1 })
-        .end();
+        .json_response(StatusCode::OK, "The node runs", &Alive { status: "alive", node: 1 })
+        .finish();
     let level = json!({ "type": "string", "enum": ["linearizable", "stale"] });
     document
         .operation(&routes::READYZ, "ready", "Is the node ready?")
-        .names_cluster()
+        .with_cluster_header()
         .query(
             "level",
             "`linearizable`: all reads and writes. `stale`: only reads of this node's own state.",
             &level,
         )
-        .refuses(&[
+        .error_codes(&[
             Code::InvalidHeader,
             Code::NoLeader,
             Code::Overloaded,
@@ -401,12 +402,12 @@ pub(crate) fn describe(document: &mut Document) {
             Code::Stalled,
             Code::DeadlinePassed,
         ])
-        .answers(
+        .json_response(
             StatusCode::OK,
             "The node can serve",
             &Ready { status: "ready", node: 1, level: "linearizable" },
         )
-        .end();
+        .finish();
 }
 
 impl Cluster {
@@ -463,7 +464,7 @@ impl Cluster {
             },
             disk: Some(Disk { free_bytes: 80 << 30, total_bytes: 100 << 30 }),
             memory: Usage { used_bytes: 300 << 20, max_bytes: 4 << 30, full: false },
-            queues: Queues::of(&QueueDepths::default()),
+            queues: Queues::from_depths(&QueueDepths::default()),
             events: Vec::new(),
         }
     }

@@ -42,26 +42,26 @@ const SIGN_OF_LIFE: Duration = Duration::from_secs(15);
 const LAST_MAX: usize = 32;
 
 /// The newest events, in the order in which they happened.
-pub(crate) fn last(api: &Api) -> Vec<Value> {
+pub(crate) fn recent_events(api: &Api) -> Vec<Value> {
     let events = api.raft.recent_events();
-    events[events.len().saturating_sub(LAST_MAX)..].iter().map(describe).collect()
+    events[events.len().saturating_sub(LAST_MAX)..].iter().map(event_json).collect()
 }
 
 /// Sends the last 256 events, or those after `Last-Event-ID`, and then new ones, until either side
 /// ends.
-pub(crate) async fn events(api: Arc<Api>, request: Request) -> Result<Response, Problem> {
-    Params::of_query(request.uri().query(), &[])?;
+pub(crate) async fn stream_events(api: Arc<Api>, request: Request) -> Result<Response, Problem> {
+    Params::from_query(request.uri().query(), &[])?;
     let Ok(place) = Arc::clone(&api.listeners).try_acquire_owned() else {
         let detail = format!(
             "{LISTENERS_MAX} clients already listen to this node; use another \
             one."
         );
-        return Err(Problem::try_again(Code::Overloaded, detail));
+        return Err(Problem::retryable(Code::Overloaded, detail));
     };
     let (events, messages) = mpsc::channel(EVENTS_MAX);
     let seen = last_event_id(request.headers());
-    tokio::spawn(follow(api, seen, events, Listener::new(place)));
-    let mut response = Response::new(body_of(messages));
+    tokio::spawn(serve_subscriber(api, seen, events, SubscriberGuard::new(place)));
+    let mut response = Response::new(channel_body(messages));
     response.headers_mut().insert(CONTENT_TYPE, EVENTS);
     Ok(response)
 }
@@ -73,27 +73,32 @@ fn last_event_id(headers: &HeaderMap) -> Option<String> {
 }
 
 /// The number and the time of an event, because each start of a node begins a new count.
-fn id_of(event: &NodeEvent) -> String {
+fn event_id(event: &NodeEvent) -> String {
     format!("{}-{}", event.number, timestamp_ms(event))
 }
 
-async fn follow(api: Arc<Api>, seen: Option<String>, to: mpsc::Sender<Bytes>, _listener: Listener) {
+async fn serve_subscriber(
+    api: Arc<Api>,
+    seen: Option<String>,
+    to: mpsc::Sender<Bytes>,
+    _listener: SubscriberGuard,
+) {
     let mut stopping = api.stopping.subscribe();
     tokio::select! {
-        () = tell(&api, seen, &to) => {}
+        () = send_events(&api, seen, &to) => {}
         () = to.closed() => {}
         _ = stopping.wait_for(|stopping| *stopping) => {}
     }
 }
 
 /// Sends events until the node stops or the client leaves.
-async fn tell(api: &Api, seen: Option<String>, to: &mpsc::Sender<Bytes>) {
+async fn send_events(api: &Api, seen: Option<String>, to: &mpsc::Sender<Bytes>) {
     // Subscribes before it reads the last events, so that none is missed in between.
     let mut events = api.raft.events();
     let last = api.raft.recent_events();
-    let seen = last.iter().position(|event| Some(id_of(event)) == seen);
+    let seen = last.iter().position(|event| Some(event_id(event)) == seen);
     for event in &last[seen.map_or(0, |place| place + 1)..] {
-        if to.send(message(event)).await.is_err() {
+        if to.send(encode_sse(event)).await.is_err() {
             return;
         }
     }
@@ -101,7 +106,7 @@ async fn tell(api: &Api, seen: Option<String>, to: &mpsc::Sender<Bytes>) {
     loop {
         let message = match timeout(SIGN_OF_LIFE, events.next()).await {
             Ok(Some(event)) if event.number <= told => continue,
-            Ok(Some(event)) => message(&event),
+            Ok(Some(event)) => encode_sse(&event),
             Ok(None) => return,
             Err(_) => Bytes::from_static(b":\n\n"),
         };
@@ -111,26 +116,26 @@ async fn tell(api: &Api, seen: Option<String>, to: &mpsc::Sender<Bytes>) {
     }
 }
 
-fn message(event: &NodeEvent) -> Bytes {
-    let what = describe(event);
+fn encode_sse(event: &NodeEvent) -> Bytes {
+    let what = event_json(event);
     let name = what["event"].as_str().unwrap_or_default();
-    format!("id: {}\nevent: {name}\ndata: {what}\n\n", id_of(event)).into()
+    format!("id: {}\nevent: {name}\ndata: {what}\n\n", event_id(event)).into()
 }
 
 /// A response body with the messages of a channel.
-pub(crate) fn body_of(mut messages: mpsc::Receiver<Bytes>) -> Body {
+pub(crate) fn channel_body(mut messages: mpsc::Receiver<Bytes>) -> Body {
     Body::from_stream(stream::poll_fn(move |cx| {
         messages.poll_recv(cx).map(|message| message.map(Ok::<_, Infallible>))
     }))
 }
 
 /// Whether this response continues for as long as the client listens.
-pub(crate) fn are_in(response: &Response) -> bool {
+pub(crate) fn is_event_stream(response: &Response) -> bool {
     response.headers().get(CONTENT_TYPE).is_some_and(|kind| kind == EVENTS)
 }
 
 /// The same answer, but it ends with `end`.
-pub(crate) fn until(
+pub(crate) fn end_stream_on(
     response: Response,
     end: impl Future<Output = ()> + Send + 'static,
 ) -> Response {
@@ -138,11 +143,11 @@ pub(crate) fn until(
 }
 
 /// A client that listens, counted until dropped.
-pub(crate) struct Listener(
+pub(crate) struct SubscriberGuard(
     #[expect(dead_code, reason = "given back when dropped")] OwnedSemaphorePermit,
 );
 
-pub(crate) fn listeners() -> &'static Gauge {
+pub(crate) fn subscriber_gauge() -> &'static Gauge {
     static GAUGE: LazyLock<Gauge> = LazyLock::new(|| {
         metrics::describe_gauge!("sse_clients", "Clients that receive server-sent events");
         metrics::gauge!("sse_clients")
@@ -150,16 +155,16 @@ pub(crate) fn listeners() -> &'static Gauge {
     &GAUGE
 }
 
-impl Listener {
+impl SubscriberGuard {
     pub(crate) fn new(place: OwnedSemaphorePermit) -> Self {
-        listeners().increment(1.0);
+        subscriber_gauge().increment(1.0);
         Self(place)
     }
 }
 
-impl Drop for Listener {
+impl Drop for SubscriberGuard {
     fn drop(&mut self) {
-        listeners().decrement(1.0);
+        subscriber_gauge().decrement(1.0);
     }
 }
 
@@ -169,8 +174,8 @@ fn timestamp_ms(event: &NodeEvent) -> u64 {
 }
 
 /// An object with `number`, `timestamp_ms`, `event`, and the details of this kind of event.
-fn describe(event: &NodeEvent) -> Value {
-    let (name, mut what) = details(&event.event);
+fn event_json(event: &NodeEvent) -> Value {
+    let (name, mut what) = name_and_details(&event.event);
     what["event"] = name.into();
     what["number"] = event.number.into();
     what["timestamp_ms"] = timestamp_ms(event).into();
@@ -178,7 +183,7 @@ fn describe(event: &NodeEvent) -> Value {
 }
 
 /// The name of an event, which never changes, and its details.
-fn details(event: &Event) -> (&'static str, Value) {
+fn name_and_details(event: &Event) -> (&'static str, Value) {
     let ids = |ids: &[NodeId]| ids.iter().map(|id| id.get()).collect::<Vec<_>>();
     match event {
         Event::Role { role, term, leader } => {
@@ -209,11 +214,11 @@ fn details(event: &Event) -> (&'static str, Value) {
         Event::Promoting { learner } => ("promoting", json!({ "learner": learner.get() })),
         Event::Compacted { base } => ("compacted", json!({ "index": base.index.0 })),
         Event::SnapshotFetched { snapshot, from } => {
-            let mut what = size(snapshot);
+            let mut what = snapshot_json(snapshot);
             what["from"] = from.get().into();
             ("snapshot_fetched", what)
         }
-        Event::SnapshotInstalled { snapshot } => ("snapshot_installed", size(snapshot)),
+        Event::SnapshotInstalled { snapshot } => ("snapshot_installed", snapshot_json(snapshot)),
         Event::PeerReborn { peer, .. } => ("peer_reborn", json!({ "peer": peer.get() })),
         Event::PeerLostEntries { peer, acknowledged } => {
             let what = json!({ "peer": peer.get(), "index": acknowledged.0 });
@@ -233,7 +238,7 @@ fn details(event: &Event) -> (&'static str, Value) {
     }
 }
 
-fn size(snapshot: &SnapshotId) -> Value {
+fn snapshot_json(snapshot: &SnapshotId) -> Value {
     json!({ "index": snapshot.position.index.0, "bytes": snapshot.length })
 }
 
@@ -241,12 +246,12 @@ pub(crate) fn describe_route(document: &mut Document) {
     let id = serde_json::json!({ "type": "string" });
     document
         .operation(&routes::CLUSTER_EVENTS, "clusterEvents", "Events of the cluster")
-        .about(
+        .with_description(
             "An endless stream of server-sent events: elections, members and snapshots as this \
              node sees them. Begins with the last 256 events, or those after `Last-Event-ID`.",
         )
         .header("Last-Event-ID", "The last `id` that the client has seen.", &id)
-        .refuses(&[Code::Overloaded])
-        .streams("Events, each with a JSON object as data")
-        .end();
+        .error_codes(&[Code::Overloaded])
+        .sse_response("Events, each with a JSON object as data")
+        .finish();
 }

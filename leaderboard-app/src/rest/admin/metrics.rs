@@ -21,10 +21,10 @@ const BOARDS_MAX: usize = 100;
 
 /// All metrics. Answers with or without a leader; without the boards if the state machine is busy.
 pub(crate) async fn metrics(api: Arc<Api>, request: Request) -> Result<Response, Problem> {
-    Params::of_query(request.uri().query(), &[])?;
+    Params::from_query(request.uri().query(), &[])?;
     let mut text = recorder::render();
-    if let Ok(state) = api.raft.read_within(Consistency::Stale, summary::PATIENCE).await {
-        tell_boards(&mut text, &state);
+    if let Ok(state) = api.raft.read_within(Consistency::Stale, summary::READ_TIMEOUT).await {
+        write_board_metrics(&mut text, &state);
     }
     let mut response = Response::new(Body::from(text));
     let kind = HeaderValue::from_static(recorder::MEDIA_TYPE);
@@ -32,17 +32,17 @@ pub(crate) async fn metrics(api: Arc<Api>, request: Request) -> Result<Response,
     Ok(response)
 }
 
-fn tell_boards(text: &mut String, state: &Leaderboard) {
+fn write_board_metrics(text: &mut String, state: &Leaderboard) {
     let help = "Players on a board; only the first 100 boards by name";
     let boards = state.boards().take(BOARDS_MAX);
     let players = boards.map(|board| (board.id().as_str().to_owned(), board.all_time().len()));
-    recorder::tell(text, ("board_players", "gauge", help), "board", players);
+    recorder::append_metric(text, ("board_players", "gauge", help), "board", players);
 }
 
 pub(crate) fn describe(document: &mut Document) {
     document
         .operation(&routes::METRICS, "metrics", "Metrics")
-        .about("Of this process, in the text format of Prometheus.")
-        .answers_with(recorder::MEDIA_TYPE, "All metrics")
-        .end();
+        .with_description("Of this process, in the text format of Prometheus.")
+        .media_response(recorder::MEDIA_TYPE, "All metrics")
+        .finish();
 }

@@ -22,8 +22,8 @@ use serde_json::{Value, json};
 use crate::member_metadata;
 use crate::rest::support::api::Api;
 use crate::rest::support::params::Params;
-use crate::rest::support::problem::{Code, Problem, sentence};
-use crate::rest::support::request::{Deadline, Media};
+use crate::rest::support::problem::{Code, Problem, to_sentence};
+use crate::rest::support::request::{Deadline, MediaType};
 use crate::rest::support::response::json;
 use crate::rest::support::{path, request};
 
@@ -40,7 +40,7 @@ struct Added {
 }
 
 /// A node to add.
-pub(crate) struct Addition {
+pub(crate) struct NewMember {
     pub(crate) id: NodeId,
     raft: String,
     /// The node's HTTP address, if it was given, for the other nodes.
@@ -51,18 +51,18 @@ pub(crate) struct Addition {
 /// `POST /v1/cluster/members`: adds a node as a learner. Makes it a voter once it has caught up,
 /// unless it is to stay a learner.
 pub(crate) async fn add_member(api: Arc<Api>, request: Request) -> Result<Response, Problem> {
-    let (addition, deadline) = read_addition(request, api.request_timeout).await?;
+    let (addition, deadline) = read_new_member(request, api.request_timeout).await?;
     refuse_if_stopping(&api)?;
-    let Addition { id, raft, note, stays_learner } = addition;
-    let added = api.raft.add_member_with_note(id, &raft, &note, deadline.left()).await;
-    added.map_err(|error| problem_of(&error))?;
+    let NewMember { id, raft, note, stays_learner } = addition;
+    let added = api.raft.add_member_with_note(id, &raft, &note, deadline.remaining()).await;
+    added.map_err(|error| admin_error_to_problem(&error))?;
     let kind = if stays_learner {
         let votes = api.raft.status().raft.membership.is_voter(id);
         if votes { "voter" } else { "learner" }
     } else {
-        api.raft.promote(id, deadline.left()).await.map_err(|error| {
+        api.raft.promote(id, deadline.remaining()).await.map_err(|error| {
             let done = format!("Node {} is a member, but not a voter yet.", id.get());
-            problem_of(&error).half_way(&done)
+            admin_error_to_problem(&error).with_partial_progress(&done)
         })?;
         "voter"
     };
@@ -70,27 +70,32 @@ pub(crate) async fn add_member(api: Arc<Api>, request: Request) -> Result<Respon
 }
 
 /// The node to add, and the deadline; `timeout` is for requests that set none.
-pub(crate) async fn read_addition(
+pub(crate) async fn read_new_member(
     request: Request,
     timeout: Duration,
-) -> Result<(Addition, Deadline), Problem> {
-    let (mut params, deadline) = read(timeout, request, &["id", "raft", "http", "learner"]).await?;
-    let missing = |name| Problem::refused(Code::MissingParameter, format!("`{name}` is missing."));
-    let id = id_of(&mut params, "id")?.ok_or_else(|| missing("id"))?;
+) -> Result<(NewMember, Deadline), Problem> {
+    let (mut params, deadline) =
+        read_params(timeout, request, &["id", "raft", "http", "learner"]).await?;
+    let missing =
+        |name| Problem::client_error(Code::MissingParameter, format!("`{name}` is missing."));
+    let id = node_id_param(&mut params, "id")?.ok_or_else(|| missing("id"))?;
     let raft = params.text("raft")?.ok_or_else(|| missing("raft"))?;
-    let http = params.text("http")?.map(|http| http_address(&http)).transpose()?;
+    let http = params.text("http")?.map(|http| parse_http_address(&http)).transpose()?;
     let stays_learner = params.boolean("learner")?.unwrap_or(false);
-    let note = http.map(|http| member_metadata::of_http(&http)).unwrap_or_default();
-    Ok((Addition { id, raft, note, stays_learner }, deadline))
+    let note = http.map(|http| member_metadata::from_http_address(&http)).unwrap_or_default();
+    Ok((NewMember { id, raft, note, stays_learner }, deadline))
 }
 
 /// `POST /v1/cluster/members/{id}:promote`: makes a learner a voter, once it has caught up.
 pub(crate) async fn promote(api: Arc<Api>, request: Request) -> Result<Response, Problem> {
     let member = path::member(&request)?;
-    let id = member.strip_suffix(":promote").and_then(id_in_path).ok_or_else(no_such_path)?;
-    let (_, deadline) = read(api.request_timeout, request, &[]).await?;
+    let id = member.strip_suffix(":promote").and_then(parse_node_id).ok_or_else(no_such_path)?;
+    let (_, deadline) = read_params(api.request_timeout, request, &[]).await?;
     refuse_if_stopping(&api)?;
-    api.raft.promote(id, deadline.left()).await.map_err(|error| problem_of(&error))?;
+    api.raft
+        .promote(id, deadline.remaining())
+        .await
+        .map_err(|error| admin_error_to_problem(&error))?;
     Ok(json(&Added { id: id.get(), kind: "voter" }))
 }
 
@@ -104,15 +109,15 @@ struct Removed {
 /// `DELETE /v1/cluster/members/{id}`: the node is no longer a member, if it was one.
 pub(crate) async fn remove_member(api: Arc<Api>, request: Request) -> Result<Response, Problem> {
     let member = path::member(&request)?;
-    let id = id_in_path(&member).ok_or_else(no_such_path)?;
-    let (mut params, deadline) = read(api.request_timeout, request, &["as_of"]).await?;
+    let id = parse_node_id(&member).ok_or_else(no_such_path)?;
+    let (mut params, deadline) = read_params(api.request_timeout, request, &["as_of"]).await?;
     let as_of = params.integer("as_of", 0..=i64::MAX)?.map(|index| LogIndex(index.unsigned_abs()));
     refuse_if_stopping(&api)?;
     let removed = match as_of {
-        Some(index) => api.raft.remove_member_as_of(id, index, deadline.left()).await,
-        None => api.raft.remove_member(id, deadline.left()).await,
+        Some(index) => api.raft.remove_member_as_of(id, index, deadline.remaining()).await,
+        None => api.raft.remove_member(id, deadline.remaining()).await,
     };
-    removed.map_err(|error| problem_of(&error))?;
+    removed.map_err(|error| admin_error_to_problem(&error))?;
     Ok(json(&Removed { id: id.get(), removed: true }))
 }
 
@@ -123,11 +128,11 @@ struct Leads {
 
 /// `POST /v1/cluster/leader:transfer`: transfers leadership to another node.
 pub(crate) async fn transfer(api: Arc<Api>, request: Request) -> Result<Response, Problem> {
-    let (mut params, deadline) = read(api.request_timeout, request, &["to"]).await?;
+    let (mut params, deadline) = read_params(api.request_timeout, request, &["to"]).await?;
     refuse_if_stopping(&api)?;
-    let to = id_of(&mut params, "to")?;
-    let leader = api.raft.transfer_leadership(to, deadline.left()).await;
-    let leader = leader.map_err(|error| problem_of(&error))?;
+    let to = node_id_param(&mut params, "to")?;
+    let leader = api.raft.transfer_leadership(to, deadline.remaining()).await;
+    let leader = leader.map_err(|error| admin_error_to_problem(&error))?;
     Ok(json(&Leads { leader: leader.get() }))
 }
 
@@ -143,15 +148,22 @@ struct Snapshot {
 }
 
 /// `POST /v1/snapshots`: takes a snapshot on this node, and erases removed players from its log.
-pub(crate) async fn snapshot(api: Arc<Api>, request: Request) -> Result<Response, Problem> {
-    let (_, deadline) = read(api.request_timeout, request, &[]).await?;
+pub(crate) async fn take_snapshot(api: Arc<Api>, request: Request) -> Result<Response, Problem> {
+    let (_, deadline) = read_params(api.request_timeout, request, &[]).await?;
     refuse_if_stopping(&api)?;
-    let removal = api.erasure.due(deadline.left()).await.map_err(Problem::of_read)?;
-    let mut snapshot =
-        api.raft.snapshot(deadline.left()).await.map_err(|error| problem_of(&error))?;
+    let removal = api
+        .erasure
+        .pending_removal(deadline.remaining())
+        .await
+        .map_err(Problem::from_read_error)?;
+    let mut snapshot = api
+        .raft
+        .snapshot(deadline.remaining())
+        .await
+        .map_err(|error| admin_error_to_problem(&error))?;
     let mut erased = true;
     if let Some(removal) = removal {
-        match api.erasure.erase(removal, deadline.left()).await {
+        match api.erasure.erase(removal, deadline.remaining()).await {
             Some(newer) => snapshot = newer,
             None => erased = false,
         }
@@ -166,24 +178,24 @@ pub(crate) async fn snapshot(api: Arc<Api>, request: Request) -> Result<Response
 }
 
 /// The JSON parameters and the deadline. A request without parameters needs no body either.
-pub(crate) async fn read(
+pub(crate) async fn read_params(
     timeout: Duration,
     request: Request,
     allowed: &'static [&'static str],
 ) -> Result<(Params, Deadline), Problem> {
     let (head, body) = request.into_parts();
-    let deadline = Deadline::of(&head.headers, timeout)?;
-    Params::of_query(head.uri.query(), &[])?;
-    let media = Media::of(&head.headers)?;
+    let deadline = Deadline::from_headers(&head.headers, timeout)?;
+    Params::from_query(head.uri.query(), &[])?;
+    let media = MediaType::from_headers(&head.headers)?;
     let body = request::read_body(&head.headers, body, deadline).await?;
     let mut params = Params::new(allowed);
     match media {
-        Media::Json if body.is_empty() && (allowed.is_empty() || head.method == Method::DELETE) => {
-        }
-        Media::Json => params.add_json(&body)?,
-        Media::Undeclared | Media::Form if body.is_empty() => {}
-        Media::Undeclared | Media::Form => {
-            return Err(Problem::refused(
+        MediaType::Json
+            if body.is_empty() && (allowed.is_empty() || head.method == Method::DELETE) => {}
+        MediaType::Json => params.add_json(&body)?,
+        MediaType::Undeclared | MediaType::Form if body.is_empty() => {}
+        MediaType::Undeclared | MediaType::Form => {
+            return Err(Problem::client_error(
                 Code::UnsupportedMediaType,
                 "Send a JSON object, with `Content-Type: application/json`.",
             ));
@@ -195,11 +207,11 @@ pub(crate) async fn read(
 pub(crate) fn refuse_if_stopping(api: &Api) -> Result<(), Problem> {
     if api.is_stopping() {
         let detail = "This node is stopping; use another one.";
-        return Err(Problem::try_again(Code::ShuttingDown, detail));
+        return Err(Problem::retryable(Code::ShuttingDown, detail));
     }
     if api.raft.missing_log().is_some() {
-        let detail = format!("{}.", sentence(&NotApplied::LogMissing));
-        return Err(Problem::try_again(Code::LogMissing, detail));
+        let detail = format!("{}.", to_sentence(&NotApplied::LogMissing));
+        return Err(Problem::retryable(Code::LogMissing, detail));
     }
     Ok(())
 }
@@ -208,64 +220,64 @@ pub(crate) fn refuse_if_stopping(api: &Api) -> Result<(), Problem> {
 pub(crate) fn check_origin(headers: &HeaderMap, is_open: bool) -> Result<(), Problem> {
     let host = headers.get(FORWARDED_HOST).or_else(|| headers.get(HOST));
     protection::check_origin(headers, host, is_open)
-        .map_err(|detail| Problem::refused(Code::CrossOrigin, detail))
+        .map_err(|detail| Problem::client_error(Code::CrossOrigin, detail))
 }
 
-fn id_of(params: &mut Params, name: &str) -> Result<Option<NodeId>, Problem> {
+fn node_id_param(params: &mut Params, name: &str) -> Result<Option<NodeId>, Problem> {
     let number = params.integer(name, 1..=i64::MAX)?;
     Ok(number.and_then(|number| u64::try_from(number).ok()).and_then(NodeId::new))
 }
 
-fn id_in_path(text: &str) -> Option<NodeId> {
+fn parse_node_id(text: &str) -> Option<NodeId> {
     let is_plain = text.bytes().all(|byte| byte.is_ascii_digit());
     text.parse().ok().filter(|_| is_plain).and_then(NodeId::new)
 }
 
 fn no_such_path() -> Problem {
-    Problem::refused(
+    Problem::client_error(
         Code::UnknownPath,
         "This path does not exist; a member's is /v1/cluster/members/ID, and to promote it \
          POST /v1/cluster/members/ID:promote.",
     )
 }
 
-fn http_address(text: &str) -> Result<String, Problem> {
+fn parse_http_address(text: &str) -> Result<String, Problem> {
     let address = text.parse().ok().map(|address: NodeAddress| address.to_string());
     address.filter(|address| address.len() <= HTTP_BYTES_MAX).ok_or_else(|| {
         let detail = "`http` must be HOST:PORT, as in 127.0.0.1:8084, and at most 200 bytes.";
-        Problem::refused(Code::InvalidAddress, detail)
+        Problem::client_error(Code::InvalidAddress, detail)
     })
 }
 
 /// Why an operator's request failed.
-fn problem_of(error: &OrderError) -> Problem {
+fn admin_error_to_problem(error: &OrderError) -> Problem {
     use ChangeRefusal as C;
     use OrderError as E;
     use TransferRefusal as T;
-    let detail = format!("{}.", sentence(error));
+    let detail = format!("{}.", to_sentence(error));
     match error {
-        E::Unknown => Problem::order_unknown(Code::Interrupted, detail),
-        E::Timeout => Problem::order_unknown(Code::DeadlinePassed, detail),
-        E::BadAddress(_) => Problem::refused(Code::InvalidAddress, detail),
-        E::NotAMember(_) => Problem::refused(Code::UnknownMember, detail),
-        E::LastVoter(_) => Problem::refused(Code::LastVoter, detail),
-        E::LostDirectory(_) => Problem::refused(Code::LostDirectory, detail),
-        E::Transfer(T::NotAVoter) => Problem::refused(Code::NotAVoter, detail),
-        E::NotCaughtUp { .. } => Problem::try_again(Code::NotCaughtUp, detail),
-        E::Change(C::WouldLoseQuorum { .. }) => Problem::try_again(Code::WouldLoseQuorum, detail),
+        E::Unknown => Problem::unknown_admin_outcome(Code::Interrupted, detail),
+        E::Timeout => Problem::unknown_admin_outcome(Code::DeadlinePassed, detail),
+        E::BadAddress(_) => Problem::client_error(Code::InvalidAddress, detail),
+        E::NotAMember(_) => Problem::client_error(Code::UnknownMember, detail),
+        E::LastVoter(_) => Problem::client_error(Code::LastVoter, detail),
+        E::LostDirectory(_) => Problem::client_error(Code::LostDirectory, detail),
+        E::Transfer(T::NotAVoter) => Problem::client_error(Code::NotAVoter, detail),
+        E::NotCaughtUp { .. } => Problem::retryable(Code::NotCaughtUp, detail),
+        E::Change(C::WouldLoseQuorum { .. }) => Problem::retryable(Code::WouldLoseQuorum, detail),
         E::Change(_) | E::Leaving(_) | E::OlderMember { .. } | E::Transfer(T::InFlight { .. }) => {
-            Problem::try_again(Code::ChangeInProgress, detail)
+            Problem::retryable(Code::ChangeInProgress, detail)
         }
-        E::DidNotTakeOver(_) => Problem::order_unknown(Code::NoSuccessor, detail),
-        E::Transfer(_) => Problem::try_again(Code::NoSuccessor, detail),
-        E::NoSnapshot(_) => Problem::try_again(Code::NoSnapshot, detail),
-        E::NotLeader { .. } => Problem::try_again(Code::NoLeader, detail),
+        E::DidNotTakeOver(_) => Problem::unknown_admin_outcome(Code::NoSuccessor, detail),
+        E::Transfer(_) => Problem::retryable(Code::NoSuccessor, detail),
+        E::NoSnapshot(_) => Problem::retryable(Code::NoSnapshot, detail),
+        E::NotLeader { .. } => Problem::retryable(Code::NoLeader, detail),
         // The leader runs another version of this program.
-        E::Other(_) => Problem::refused(Code::Internal, detail),
-        E::Superseded => Problem::try_again(Code::LeaderChanged, detail),
-        E::ShuttingDown => Problem::try_again(Code::ShuttingDown, detail),
+        E::Other(_) => Problem::client_error(Code::Internal, detail),
+        E::Superseded => Problem::retryable(Code::LeaderChanged, detail),
+        E::ShuttingDown => Problem::retryable(Code::ShuttingDown, detail),
         // `Busy`, and any future reason to refuse a request immediately.
-        _ => Problem::try_again(Code::Overloaded, detail),
+        _ => Problem::retryable(Code::Overloaded, detail),
     }
 }
 
@@ -285,26 +297,26 @@ pub(crate) fn describe(document: &mut Document) {
     let refusals = &[Code::ChangeInProgress, Code::NotCaughtUp, Code::WouldLoseQuorum];
     document
         .operation(&routes::ADD_MEMBER, "addMember", "Add a node")
-        .about(
+        .with_description(
             "The node starts as a learner, and becomes a voter when it has caught up, unless \
             `learner` is true.",
         )
-        .takes(true, &addition, &example)
-        .operates()
-        .refuses(refusals)
-        .refuses(&[Code::InvalidAddress, Code::LostDirectory])
-        .answers(StatusCode::OK, "The node is a member", &Added { id: 4, kind: "voter" })
-        .end();
+        .json_body(true, &addition, &example)
+        .admin_request()
+        .error_codes(refusals)
+        .error_codes(&[Code::InvalidAddress, Code::LostDirectory])
+        .json_response(StatusCode::OK, "The node is a member", &Added { id: 4, kind: "voter" })
+        .finish();
     document
         .operation(&routes::PROMOTE_MEMBER, "promoteMember", "Make a learner a voter")
-        .named(":promote")
-        .operates()
-        .refuses(refusals)
-        .refuses(&[Code::UnknownPath, Code::UnknownMember, Code::LostDirectory])
-        .answers(StatusCode::OK, "The node is a voter", &Added { id: 4, kind: "voter" })
-        .end();
+        .path_suffix(":promote")
+        .admin_request()
+        .error_codes(refusals)
+        .error_codes(&[Code::UnknownPath, Code::UnknownMember, Code::LostDirectory])
+        .json_response(StatusCode::OK, "The node is a voter", &Added { id: 4, kind: "voter" })
+        .finish();
     describe_removal(document, refusals);
-    describe_others(document, &id);
+    describe_transfer_and_snapshot(document, &id);
 }
 
 fn describe_removal(document: &mut Document, refusals: &[Code]) {
@@ -317,15 +329,19 @@ fn describe_removal(document: &mut Document, refusals: &[Code]) {
     });
     document
         .operation(&routes::REMOVE_MEMBER, "removeMember", "Remove a node")
-        .takes(false, &removal, &json!({ "seen": { "value": { "as_of": 412 } } }))
-        .operates()
-        .refuses(refusals)
-        .refuses(&[Code::UnknownPath, Code::LastVoter])
-        .answers(StatusCode::OK, "The node is not a member", &Removed { id: 4, removed: true })
-        .end();
+        .json_body(false, &removal, &json!({ "seen": { "value": { "as_of": 412 } } }))
+        .admin_request()
+        .error_codes(refusals)
+        .error_codes(&[Code::UnknownPath, Code::LastVoter])
+        .json_response(
+            StatusCode::OK,
+            "The node is not a member",
+            &Removed { id: 4, removed: true },
+        )
+        .finish();
 }
 
-fn describe_others(document: &mut Document, id: &Value) {
+fn describe_transfer_and_snapshot(document: &mut Document, id: &Value) {
     let to = json!({
         "type": "object",
         "properties": { "to": id },
@@ -333,21 +349,21 @@ fn describe_others(document: &mut Document, id: &Value) {
     });
     document
         .operation(&routes::TRANSFER_LEADERSHIP, "transferLeadership", "Transfer leadership")
-        .takes(false, &to, &json!({ "node": { "value": { "to": 2 } } }))
-        .operates()
-        .refuses(&[Code::ChangeInProgress, Code::NotAVoter, Code::UnknownMember])
-        .refuses(&[Code::NoSuccessor, Code::NotCaughtUp])
-        .answers(StatusCode::OK, "The node leads", &Leads { leader: 2 })
-        .end();
+        .json_body(false, &to, &json!({ "node": { "value": { "to": 2 } } }))
+        .admin_request()
+        .error_codes(&[Code::ChangeInProgress, Code::NotAVoter, Code::UnknownMember])
+        .error_codes(&[Code::NoSuccessor, Code::NotCaughtUp])
+        .json_response(StatusCode::OK, "The node leads", &Leads { leader: 2 })
+        .finish();
     document
         .operation(&routes::CUT_SNAPSHOT, "cutSnapshot", "Take a snapshot")
-        .about("On the node that gets the request.")
-        .operates()
-        .refuses(&[Code::NoSnapshot])
-        .answers(
+        .with_description("On the node that gets the request.")
+        .admin_request()
+        .error_codes(&[Code::NoSnapshot])
+        .json_response(
             StatusCode::OK,
             "The snapshot is on disk",
             &Snapshot { node: 1, index: 342, term: 2, bytes: 750, erased: true },
         )
-        .end();
+        .finish();
 }

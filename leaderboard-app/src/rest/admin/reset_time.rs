@@ -13,7 +13,7 @@ use raft_grpc::{Consistency, RoleKind};
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use super::operations::{read, refuse_if_stopping};
+use super::operations::{read_params, refuse_if_stopping};
 use crate::rest::support::api::Api;
 use crate::rest::support::problem::{Code, Problem};
 use crate::rest::support::response::json;
@@ -30,12 +30,12 @@ struct Reset {
 
 /// Requires the leader, which knows the clocks of all nodes, and clocks that agree.
 pub(crate) async fn reset(api: Arc<Api>, request: Request) -> Result<Response, Problem> {
-    let (_, deadline) = read(api.request_timeout, request, &[]).await?;
+    let (_, deadline) = read_params(api.request_timeout, request, &[]).await?;
     refuse_if_stopping(&api)?;
     let status = api.raft.status();
     if status.raft.role != RoleKind::Leader {
         let detail = "Another node leads; send the request there.";
-        return Err(Problem::try_again(Code::NotTheLeader, detail));
+        return Err(Problem::retryable(Code::NotTheLeader, detail));
     }
     for peer in status.peers.iter().filter(|peer| peer.connected) {
         let node = peer.id.get();
@@ -49,28 +49,28 @@ pub(crate) async fn reset(api: Arc<Api>, request: Request) -> Result<Response, P
                     ahead.unsigned_abs(),
                     api.node.get()
                 );
-                return Err(Problem::refused(Code::ClocksApart, detail));
+                return Err(Problem::client_error(Code::ClocksApart, detail));
             }
             None => {
                 let detail = format!(
                     "Node {node} does not report its clock: it runs an older version, or has \
                      just joined. Upgrade all nodes first."
                 );
-                return Err(Problem::refused(Code::NodesDiffer, detail));
+                return Err(Problem::client_error(Code::NodesDiffer, detail));
             }
         }
     }
     let (now, ahead) = {
-        let state = api.raft.read_within(Consistency::Stale, deadline.left()).await;
+        let state = api.raft.read_within(Consistency::Stale, deadline.remaining()).await;
         let now = api.raft.time();
-        (now, state.map_err(Problem::of_read)?.ahead_of(now))
+        (now, state.map_err(Problem::from_read_error)?.ahead_of(now))
     };
     if ahead <= AHEAD_MAX {
         return Ok(json(&Reset { ahead_seconds: 0 }));
     }
     let command = Change::SetTime { now, back: true }.encode(None);
-    let done = api.raft.propose_within(command, deadline.left()).await;
-    done.map_err(|error| Problem::of_write(&error, true))?;
+    let done = api.raft.propose_within(command, deadline.remaining()).await;
+    done.map_err(|error| Problem::from_write_error(&error, true))?;
     tracing::warn!(target: LOG_TARGET, "the time of the boards was set back by {} s", ahead.as_secs());
     Ok(json(&Reset { ahead_seconds: ahead.as_secs() }))
 }
@@ -78,12 +78,12 @@ pub(crate) async fn reset(api: Arc<Api>, request: Request) -> Result<Response, P
 pub(crate) fn describe(document: &mut Document) {
     document
         .operation(&routes::RESET_TIME, "resetTime", "Correct the boards' time")
-        .about(
+        .with_description(
             "After a clock was ahead. Days, weeks and months that began too early become the \
              current ones and keep their scores. Seasons that have ended stay. Only the leader answers.",
         )
-        .operates()
-        .refuses(&[Code::ClocksApart, Code::NodesDiffer, Code::NotTheLeader])
-        .answers(StatusCode::OK, "The boards' time was corrected", &Reset { ahead_seconds: 3_456_000 })
-        .end();
+        .admin_request()
+        .error_codes(&[Code::ClocksApart, Code::NodesDiffer, Code::NotTheLeader])
+        .json_response(StatusCode::OK, "The boards' time was corrected", &Reset { ahead_seconds: 3_456_000 })
+        .finish();
 }

@@ -16,13 +16,13 @@ use serde::Serialize;
 use serde_json::json;
 
 use super::names;
-use super::scores::{Receipt, Sent};
+use super::scores::{ParsedScore, Receipt};
 use super::view::{ALL, describe_season};
 use crate::rest::support::api::Api;
 use crate::rest::support::path;
 use crate::rest::support::problem::{Code, Problem};
 use crate::rest::support::request::Deadline;
-use crate::rest::support::write::{Veto, Writing};
+use crate::rest::support::write::{Veto, WriteOptions};
 
 /// `PUT /v1/boards/{board}/players/{player}`: sets the player's score in one ranking.
 pub(super) async fn set_score(api: Arc<Api>, mut request: Request) -> Result<Response, Problem> {
@@ -30,18 +30,20 @@ pub(super) async fn set_score(api: Arc<Api>, mut request: Request) -> Result<Res
     let player = path::player(&mut request)?;
     let allowed = &["score", "metadata"];
     let (season, mut params, writing) =
-        Writing::of_ranking(request, allowed, api.request_timeout).await?;
-    let sent = Sent::of_player(player, &mut params)?.meant(&api, writing.deadline).await?;
+        WriteOptions::parse_with_season(request, allowed, api.request_timeout).await?;
+    let sent = ParsedScore::read_for_player(player, &mut params)?
+        .resolve_player(&api, writing.deadline)
+        .await?;
     let season = season.as_deref().filter(|season| *season != ALL);
     let veto = match season {
         Some(season) => check_capacity(&api, writing.deadline, &board, season).await?,
         None => None,
     };
     let change = Change::SetScore { board: board.as_str(), season, score: sent.submission() };
-    let decided = writing.propose_unless(&api, &change, veto).await?;
+    let decided = writing.propose_with_veto(&api, &change, veto).await?;
     let position = decided.position();
-    let receipt = decided.only(&board, |outcome| sent.settled(outcome, position))?;
-    Ok(decided.answer(&receipt))
+    let receipt = decided.single_outcome(&board, |outcome| sent.to_receipt(outcome, position))?;
+    Ok(decided.respond(&receipt))
 }
 
 /// Vetoes a correction that would remove other players from an ended season: it kept them when the
@@ -53,8 +55,8 @@ async fn check_capacity(
     season: &str,
 ) -> Result<Option<Veto>, Problem> {
     // A change of the capacity just before this must count, also on a node that lags.
-    let state = api.raft.read_within(Consistency::Linearizable, deadline.left()).await;
-    let state = state.map_err(Problem::of_read)?;
+    let state = api.raft.read_within(Consistency::Linearizable, deadline.remaining()).await;
+    let state = state.map_err(Problem::from_read_error)?;
     let Some(board) = state.board(board) else { return Ok(None) };
     let players = board.season(season).filter(|it| !it.is_open()).map_or(0, |it| it.scores().len());
     let capacity = board.rules().capacity.map(NonZeroU64::get);
@@ -64,7 +66,7 @@ async fn check_capacity(
              {capacity}, so this would remove the others. Raise `capacity`, set the score, and \
              lower `capacity` again."
         );
-        let problem = Problem::refused(Code::TooManyPlayers, detail);
+        let problem = Problem::client_error(Code::TooManyPlayers, detail);
         Veto { refusal: Refusal::TooManyToDrop, problem }
     }))
 }
@@ -87,17 +89,18 @@ pub(super) async fn remove_from_board(
 ) -> Result<Response, Problem> {
     let board = path::board(&request)?;
     let player = path::player(&mut request)?;
-    let (season, _, writing) = Writing::of_ranking(request, &[], api.request_timeout).await?;
+    let (season, _, writing) =
+        WriteOptions::parse_with_season(request, &[], api.request_timeout).await?;
     let (name, player) = (board.as_str(), player.as_str());
     let change = match season.as_deref() {
         None => Change::RemovePlayer { board: Some(name), player },
         Some(ALL) => {
             let detail = "Without `season`, the player goes from the board and all its seasons.";
-            return Err(Problem::refused(Code::OutOfRange, detail));
+            return Err(Problem::client_error(Code::OutOfRange, detail));
         }
         Some(season) => Change::RemoveFromSeason { board: name, season, player },
     };
-    remove(&api, &writing, &board, player, &change).await
+    propose_removal(&api, &writing, &board, player, &change).await
 }
 
 /// `DELETE /v1/players/{player}`: removes the player from all boards.
@@ -106,25 +109,25 @@ pub(super) async fn remove_from_all(
     mut request: Request,
 ) -> Result<Response, Problem> {
     let player = path::player(&mut request)?;
-    let (_, writing) = Writing::of(request, &[], api.request_timeout).await?;
+    let (_, writing) = WriteOptions::parse(request, &[], api.request_timeout).await?;
     let player = player.as_str();
     let change = Change::RemovePlayer { board: None, player };
-    remove(&api, &writing, &BoardId::default(), player, &change).await
+    propose_removal(&api, &writing, &BoardId::default(), player, &change).await
 }
 
-async fn remove(
+async fn propose_removal(
     api: &Api,
-    writing: &Writing,
+    writing: &WriteOptions,
     board: &BoardId,
     player: &str,
     change: &Change<'_>,
 ) -> Result<Response, Problem> {
     let decided = writing.propose(api, change).await?;
-    let boards = decided.only(board, |outcome| match outcome {
+    let boards = decided.single_outcome(board, |outcome| match outcome {
         Outcome::PlayerRemoved { boards } => Ok(boards),
         refusal => Err(refusal),
     })?;
-    Ok(decided.answer(&Removed { player, boards }))
+    Ok(decided.respond(&Removed { player, boards }))
 }
 
 /// A renamed player.
@@ -140,15 +143,16 @@ struct Renamed<'a> {
 /// `PATCH /v1/players/{player}`: renames the player on all boards.
 pub(super) async fn rename(api: Arc<Api>, mut request: Request) -> Result<Response, Problem> {
     let player = path::player(&mut request)?;
-    let (mut params, writing) = Writing::of(request, &["player"], api.request_timeout).await?;
-    let to = names::for_one(&api, writing.deadline, params.player("player")?).await?;
+    let (mut params, writing) =
+        WriteOptions::parse(request, &["player"], api.request_timeout).await?;
+    let to = names::resolve_one(&api, writing.deadline, params.player("player")?).await?;
     let change = Change::RenamePlayer { player: player.as_str(), to: to.as_str() };
     let decided = writing.propose(&api, &change).await?;
-    let boards = decided.only(&BoardId::default(), |outcome| match outcome {
+    let boards = decided.single_outcome(&BoardId::default(), |outcome| match outcome {
         Outcome::PlayerRenamed { boards } => Ok(boards),
         refusal => Err(refusal),
     })?;
-    Ok(decided.answer(&Renamed { player: to.as_str(), boards }))
+    Ok(decided.respond(&Renamed { player: to.as_str(), boards }))
 }
 
 pub(super) fn describe(document: &mut Document) {
@@ -164,48 +168,56 @@ pub(super) fn describe(document: &mut Document) {
     });
     let set = document.operation(&routes::SET_SCORE, "setScore", "Set a player's score");
     describe_season(set)
-        .about(
+        .with_description(
             "Whatever the `operator` of the board is, in one ranking: that of all time, or that of \
              `season`, which may have ended. The others stay as they are.",
         )
-        .takes(true, &score, &json!({ "corrected": { "value": { "score": 10 } } }))
-        .changes()
-        .refuses(&[Code::CrossOrigin, Code::InvalidName, Code::ScoreOutOfBounds])
-        .refuses(&[Code::MetadataTooLong, Code::TooManyPlayers])
-        .answers(StatusCode::OK, "The score is set", &Receipt::EXAMPLE)
-        .end();
+        .json_body(true, &score, &json!({ "corrected": { "value": { "score": 10 } } }))
+        .conditional_write()
+        .error_codes(&[Code::CrossOrigin, Code::InvalidName, Code::ScoreOutOfBounds])
+        .error_codes(&[Code::MetadataTooLong, Code::TooManyPlayers])
+        .json_response(StatusCode::OK, "The score is set", &Receipt::EXAMPLE)
+        .finish();
     let removed = Removed { player: "alice", boards: 1 };
     let season = "Remove the player only from this season: `day`, `week`, `month`, `current`, or a \
         season's name.";
     document
         .operation(&routes::REMOVE_PLAYER, "removePlayer", "Remove a player from a board")
-        .about("Also from all seasons, including those that have ended, unless `season` is given.")
+        .with_description(
+            "Also from all seasons, including those that have ended, unless `season` is given.",
+        )
         .query("season", season, &name)
-        .changes()
-        .refuses(&[Code::CrossOrigin, Code::InvalidName, Code::OutOfRange, Code::UnknownSeason])
-        .answers(StatusCode::OK, "The player was removed", &removed)
-        .end();
+        .conditional_write()
+        .error_codes(&[Code::CrossOrigin, Code::InvalidName, Code::OutOfRange, Code::UnknownSeason])
+        .json_response(StatusCode::OK, "The player was removed", &removed)
+        .finish();
     document
         .operation(
             &routes::REMOVE_PLAYER_EVERYWHERE,
             "removePlayerEverywhere",
             "Remove a player from all boards",
         )
-        .about("Also from all seasons, including those that have ended.")
-        .changes()
-        .refuses(&[Code::CrossOrigin])
-        .answers(StatusCode::OK, "The player was removed", &removed)
-        .end();
+        .with_description("Also from all seasons, including those that have ended.")
+        .conditional_write()
+        .error_codes(&[Code::CrossOrigin])
+        .json_response(StatusCode::OK, "The player was removed", &removed)
+        .finish();
     let schema = json!({
         "type": "object", "properties": { "player": name }, "required": ["player"],
         "additionalProperties": false,
     });
     document
         .operation(&routes::RENAME_PLAYER, "renamePlayer", "Rename a player on all boards")
-        .about("Scores and places stay, also among equal scores and in seasons that have ended.")
-        .takes(true, &schema, &json!({ "new name": { "value": { "player": "alicia" } } }))
-        .changes()
-        .refuses(&[Code::CrossOrigin, Code::InvalidName, Code::PlayerExists])
-        .answers(StatusCode::OK, "The player was renamed", &Renamed { player: "alicia", boards: 1 })
-        .end();
+        .with_description(
+            "Scores and places stay, also among equal scores and in seasons that have ended.",
+        )
+        .json_body(true, &schema, &json!({ "new name": { "value": { "player": "alicia" } } }))
+        .conditional_write()
+        .error_codes(&[Code::CrossOrigin, Code::InvalidName, Code::PlayerExists])
+        .json_response(
+            StatusCode::OK,
+            "The player was renamed",
+            &Renamed { player: "alicia", boards: 1 },
+        )
+        .finish();
 }

@@ -32,7 +32,7 @@ pub(super) fn page(
 }
 
 /// The header that leads to the next page.
-pub(super) fn link_to(next: &str) -> (HeaderName, HeaderValue) {
+pub(super) fn next_link_header(next: &str) -> (HeaderName, HeaderValue) {
     let link = HeaderValue::try_from(format!("<{next}>; rel=\"next\""));
     (LINK, link.expect("it is percent-encoded"))
 }
@@ -50,16 +50,16 @@ pub(crate) struct Cursor {
 impl Cursor {
     /// A cursor after a place in the season of that name, or in the ranking of all time.
     pub(crate) fn new(place: Place, season: Option<&str>, index: LogIndex) -> Self {
-        Self { place, index, season: hash_of(season) }
+        Self { place, index, season: season_hash(season) }
     }
 
     /// The place, if the cursor is for that season.
     pub(crate) fn place_in(self, season: Option<&str>) -> Option<Place> {
-        (self.season == hash_of(season)).then_some(self.place)
+        (self.season == season_hash(season)).then_some(self.place)
     }
 }
 
-fn hash_of(season: Option<&str>) -> u64 {
+fn season_hash(season: Option<&str>) -> u64 {
     xxh3_64(season.unwrap_or_default().as_bytes())
 }
 
@@ -71,7 +71,7 @@ pub(crate) fn encode(board: &BoardId, cursor: Cursor) -> String {
     for number in [place.seq, index.0, season] {
         bytes.extend_from_slice(&number.to_be_bytes());
     }
-    let check = check(board, &bytes);
+    let check = checksum(board, &bytes);
     bytes.extend_from_slice(&check);
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
@@ -89,7 +89,7 @@ pub(crate) fn decode(board: &BoardId, cursor: &str) -> Option<Cursor> {
         *byte = u8::from_str_radix(std::str::from_utf8(digits).ok()?, 16).ok()?;
     }
     let (place, check_bytes) = bytes.split_last_chunk::<4>()?;
-    if *check_bytes != check(board, place) || place[0] != VERSION {
+    if *check_bytes != checksum(board, place) || place[0] != VERSION {
         return None;
     }
     let score = i64::from_be_bytes(place[1..9].try_into().ok()?);
@@ -100,7 +100,7 @@ pub(crate) fn decode(board: &BoardId, cursor: &str) -> Option<Cursor> {
 
 /// Detects cursors that were cut, mistyped, or meant for another board. It does not protect against
 /// forgery: a forged cursor can only request another part of a public ranking.
-fn check(board: &BoardId, place: &[u8]) -> [u8; 4] {
+fn checksum(board: &BoardId, place: &[u8]) -> [u8; 4] {
     let seed = xxh3_64_with_seed(board.as_str().as_bytes(), 0);
     let hash = xxh3_64_with_seed(place, seed).to_be_bytes();
     [hash[0], hash[1], hash[2], hash[3]]
@@ -114,7 +114,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_cursor_leads_back_to_its_place(
+        fn cursor_round_trips_and_detects_corruption(
             score in Score::MIN.get()..=Score::MAX.get(),
             seq: u64,
             index: u64,
@@ -136,7 +136,7 @@ mod tests {
         }
 
         #[test]
-        fn other_texts_are_no_cursors(text in "\\PC{0,50}") {
+        fn arbitrary_text_is_rejected_as_cursor(text in "\\PC{0,50}") {
             prop_assert_eq!(decode(&BoardId::default(), &text), None);
         }
     }

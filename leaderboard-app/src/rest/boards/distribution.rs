@@ -13,7 +13,7 @@ use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::json;
 
-use super::view::{Head, Looking, View, describe_season};
+use super::view::{Head, RankingQuery, RankingView, describe_season};
 use crate::rest::support::api::Api;
 use crate::rest::support::params::Params;
 use crate::rest::support::path;
@@ -59,10 +59,10 @@ struct Distribution<'a> {
 /// `GET /v1/boards/{board}/distribution`
 pub(super) async fn distribution(api: Arc<Api>, request: Request) -> Result<Response, Problem> {
     let board = path::board(&request)?;
-    let mut params = Params::of_query(request.uri().query(), &["buckets", "season", PARAMETER])?;
-    let looking = Looking::of(&request, &mut params, api.request_timeout)?;
+    let mut params = Params::from_query(request.uri().query(), &["buckets", "season", PARAMETER])?;
+    let looking = RankingQuery::from_request(&request, &mut params, api.request_timeout)?;
     let count = params.integer("buckets", 1..=BUCKETS_MAX)?.unwrap_or(BUCKETS);
-    let spread = |view: View<'_>| {
+    let spread = |view: RankingView<'_>| {
         let order = view.board.rules().order;
         Ok(json(&Distribution {
             head: view.head(),
@@ -70,7 +70,7 @@ pub(super) async fn distribution(api: Arc<Api>, request: Request) -> Result<Resp
             percentiles: percentiles(view.scores),
         }))
     };
-    looking.answer(&api, &board, spread).await
+    looking.respond(&api, &board, spread).await
 }
 
 fn score_at(scores: Scores<'_>, position: u64) -> Option<i64> {
@@ -117,8 +117,8 @@ pub(super) fn describe(document: &mut Document) {
     let most = json!({ "type": "integer", "minimum": 1, "maximum": BUCKETS_MAX });
     describe_season(spread)
         .query("buckets", "Maximum number of buckets; default 10.", &most)
-        .reads()
-        .answers(
+        .board_read()
+        .json_response(
             StatusCode::OK,
             "A histogram and percentiles",
             &Distribution {
@@ -127,5 +127,5 @@ pub(super) fn describe(document: &mut Document) {
                 percentiles: vec![Percentile { percentile: 50, score: 7 }],
             },
         )
-        .end();
+        .finish();
 }

@@ -14,9 +14,9 @@ use leaderboard_app_state::ranking::standings::Lines;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::json;
 
-use super::view::{Looking, View, describe_season};
+use super::view::{RankingQuery, RankingView, describe_season};
 use crate::rest::support::api::Api;
-use crate::rest::support::download::Slot;
+use crate::rest::support::download::DownloadPermit;
 use crate::rest::support::params::Params;
 use crate::rest::support::path;
 use crate::rest::support::problem::{Code, Problem};
@@ -31,9 +31,9 @@ const PIECE_BYTES: usize = 64 << 10;
 /// Sends the ranking as it is now. Later changes do not affect the file, and do not wait for it.
 pub(super) async fn export(api: Arc<Api>, request: Request) -> Result<Response, Problem> {
     let board = path::board(&request)?;
-    let mut params = Params::of_query(request.uri().query(), &["format", "season", PARAMETER])?;
-    let looking = Looking::of(&request, &mut params, api.request_timeout)?;
-    let format = choice(&mut params, "format")?.unwrap_or(Format::Csv);
+    let mut params = Params::from_query(request.uri().query(), &["format", "season", PARAMETER])?;
+    let looking = RankingQuery::from_request(&request, &mut params, api.request_timeout)?;
+    let format = enum_param(&mut params, "format")?.unwrap_or(Format::Csv);
     let (media_type, extension) = match format {
         Format::Csv => ("text/csv; charset=utf-8", "csv"),
         Format::Tsv => ("text/tab-separated-values; charset=utf-8", "tsv"),
@@ -41,13 +41,13 @@ pub(super) async fn export(api: Arc<Api>, request: Request) -> Result<Response, 
         Format::Jsonl => ("application/jsonl", "jsonl"),
         Format::Redis => {
             let detail = "`format` must be csv, tsv, json or jsonl.";
-            return Err(Problem::refused(Code::WrongType, detail));
+            return Err(Problem::client_error(Code::WrongType, detail));
         }
     };
-    let slot = Slot::take(&api, &api.exports, EXPORTS_MAX, "exports")?;
-    let file = |view: View<'_>| {
+    let slot = DownloadPermit::acquire(&api, &api.exports, EXPORTS_MAX, "exports")?;
+    let file = |view: RankingView<'_>| {
         let scores = view.scores.capture();
-        let body = slot.send(move |to| write(&scores.into_lines(), format, to));
+        let body = slot.stream_body(move |to| write(&scores.into_lines(), format, to));
         let name = view.season.map(|season| format!("-{season}")).unwrap_or_default();
         let name = format!("{}{name}.{extension}", view.board.id());
         let name = utf8_percent_encode(&name, NON_ALPHANUMERIC);
@@ -58,7 +58,7 @@ pub(super) async fn export(api: Arc<Api>, request: Request) -> Result<Response, 
         headers.insert(CONTENT_DISPOSITION, name.expect("it is percent-encoded"));
         Ok(response)
     };
-    looking.answer(&api, &board, file).await
+    looking.respond(&api, &board, file).await
 }
 
 fn write(lines: &Lines, format: Format, to: &mut dyn Write) -> io::Result<()> {
@@ -66,24 +66,27 @@ fn write(lines: &Lines, format: Format, to: &mut dyn Write) -> io::Result<()> {
     let has_metadata = lines.iter().any(|(.., metadata)| metadata.is_some());
     let mut writer = Writer::new(format, has_metadata, &mut piece);
     for (player, score, metadata) in lines.iter() {
-        writer.row(player, score, metadata, &mut piece);
+        writer.write_row(player, score, metadata, &mut piece);
         if piece.len() >= PIECE_BYTES {
             to.write_all(&piece)?;
             piece.clear();
         }
     }
-    writer.end(&mut piece);
+    writer.finish(&mut piece);
     if piece.is_empty() { Ok(()) } else { to.write_all(&piece) }
 }
 
 /// One of a few values, if it was given.
-pub(super) fn choice<T: ValueEnum>(params: &mut Params, name: &str) -> Result<Option<T>, Problem> {
+pub(super) fn enum_param<T: ValueEnum>(
+    params: &mut Params,
+    name: &str,
+) -> Result<Option<T>, Problem> {
     let Some(text) = params.text(name)? else { return Ok(None) };
     T::from_str(&text, true).map(Some).map_err(|_| {
         let known = T::value_variants().iter().filter_map(ValueEnum::to_possible_value);
         let known: Vec<_> = known.map(|value| value.get_name().to_owned()).collect();
         let detail = format!("`{name}` must be one of: {}.", known.join(" "));
-        Problem::refused(Code::WrongType, detail)
+        Problem::client_error(Code::WrongType, detail)
     })
 }
 
@@ -91,9 +94,9 @@ pub(super) fn describe(document: &mut Document) {
     let formats = json!({ "enum": ["csv", "tsv", "json", "jsonl"], "default": "csv" });
     let export = document.operation(&routes::EXPORT, "exportBoard", "Download a ranking as a file");
     describe_season(export)
-        .about("All players at one moment, best first. `import` reads the file.")
+        .with_description("All players at one moment, best first. `import` reads the file.")
         .query("format", "The format of the file.", &formats)
-        .reads()
-        .answers_with("text/csv", "The file")
-        .end();
+        .board_read()
+        .media_response("text/csv", "The file")
+        .finish();
 }

@@ -7,7 +7,7 @@ use http::{HeaderMap, StatusCode};
 use leaderboard_app_http::body::{Request, Response};
 use leaderboard_app_http::openapi::Document;
 use leaderboard_app_http::routes;
-use leaderboard_app_score_files::{BadRow, Fault, Hints, Reader, Row, metadata};
+use leaderboard_app_score_files::{BadRow, Hints, Reader, Row, RowError, metadata};
 use leaderboard_app_state::board::Submission;
 use leaderboard_app_state::log::change::{Change, SCORES_MAX};
 use leaderboard_app_state::reply::Outcome;
@@ -18,7 +18,7 @@ use serde::Serialize;
 use serde_json::{Value, json};
 use tokio::task::yield_now;
 
-use super::export::choice;
+use super::export::enum_param;
 use super::names;
 use super::scores::check_season;
 use crate::rest::support::api::Api;
@@ -26,7 +26,7 @@ use crate::rest::support::params::Params;
 use crate::rest::support::problem::{Code, Problem};
 use crate::rest::support::request::Deadline;
 use crate::rest::support::response::json as json_response;
-use crate::rest::support::write::{Writing, problem_of, unrecorded};
+use crate::rest::support::write::{WriteOptions, mark_unrecorded, refusal_to_problem};
 use crate::rest::support::{path, request};
 
 /// The media types of files. A page of another site cannot send any of them unasked.
@@ -85,30 +85,30 @@ struct RefusedRows {
 pub(super) async fn import(api: Arc<Api>, request: Request) -> Result<Response, Problem> {
     let board = path::board(&request)?;
     let (head, body) = request.into_parts();
-    let writing = Writing::begin(&head.headers, api.request_timeout)?;
+    let writing = WriteOptions::from_headers(&head.headers, api.request_timeout)?;
     let allowed =
         &["format", "encoding", "decimal_mark", "player_column", "score_column", "season"];
-    let mut params = Params::of_query(head.uri.query(), allowed)?;
+    let mut params = Params::from_query(head.uri.query(), allowed)?;
     let charset = charset(&head.headers)?;
     let hints = Hints {
-        format: choice(&mut params, "format")?,
+        format: enum_param(&mut params, "format")?,
         encoding: params.text("encoding")?.or(charset),
-        decimal_mark: choice(&mut params, "decimal_mark")?,
+        decimal_mark: enum_param(&mut params, "decimal_mark")?,
         player_column: params.text("player_column")?,
         score_column: params.text("score_column")?,
     };
     let season = params.text("season")?;
     season.as_deref().map_or(Ok(()), check_season)?;
     let file = request::read_body(&head.headers, body, writing.deadline).await?;
-    let slot = api.memory.import_slot()?;
+    let slot = api.memory.acquire_import_slot()?;
     // The slot goes along, because the parser runs on if the client leaves.
-    let parsed = spawn_blocking(move || (read(&file, hints), slot)).await;
+    let parsed = spawn_blocking(move || (parse_rows(&file, hints), slot)).await;
     let (parsed, _slot) = parsed.map_err(|error| {
-        Problem::refused(Code::Internal, format!("The file could not be parsed: {error}."))
+        Problem::client_error(Code::Internal, format!("The file could not be parsed: {error}."))
     })?;
     let (mut rows, bad) = parsed?;
-    let refused = keep_meant(&api, writing.deadline, &mut rows).await?;
-    let bad = bad.and(refused);
+    let refused = resolve_players(&api, writing.deadline, &mut rows).await?;
+    let bad = bad.merge(refused);
     let has_key = request::idempotency_key(&head.headers)?.is_some();
     let mut refused = RefusedRows::default();
     let mut counted = 0;
@@ -121,31 +121,37 @@ pub(super) async fn import(api: Arc<Api>, request: Request) -> Result<Response, 
         });
         let (name, season) = (board.as_str(), season.as_deref());
         let change = Change::Submit { board: name, season, scores: scores.collect() };
-        let decided = writing.part(part).propose(&api, &change).await;
-        let decided = decided.map_err(|problem| stopped(problem, counted, has_key))?;
+        let decided = writing.for_part(part).propose(&api, &change).await;
+        let decided =
+            decided.map_err(|problem| partial_import_problem(problem, counted, has_key))?;
         if let Some(refusal) = decided.replies.single() {
             // The same request would be refused again, or count twice.
-            return Err(decided.refused(stopped(problem_of(refusal, &board), counted, false)));
+            return Err(decided.annotate_problem(partial_import_problem(
+                refusal_to_problem(refusal, &board),
+                counted,
+                false,
+            )));
         }
         for (row, outcome) in rows.iter().zip(decided.replies.per_score()) {
             match outcome {
                 Outcome::Added(_) | Outcome::NotImproved(_) => counted += 1,
                 refusal => {
-                    let problem = problem_of(*refusal, &board);
-                    refused.add(RefusedRow::of(row, problem.parts().1));
+                    let problem = refusal_to_problem(*refusal, &board);
+                    refused.add(RefusedRow::from_row(row, problem.code_and_detail().1));
                 }
             }
         }
         last = Some(decided);
     }
-    let RefusedRows { count, listed } = bad.and(refused);
+    let RefusedRows { count, listed } = bad.merge(refused);
     let imported = Imported { counted, refused: count, rows: listed };
-    Ok(last.map_or_else(|| unrecorded(json_response(&imported)), |last| last.answer(&imported)))
+    Ok(last
+        .map_or_else(|| mark_unrecorded(json_response(&imported)), |last| last.respond(&imported)))
 }
 
 /// Gives each row the player that its sender means, and takes out those whose names are refused.
 /// It works in place, because the rows take many times the memory of their file.
-async fn keep_meant(
+async fn resolve_players(
     api: &Api,
     deadline: Deadline,
     rows: &mut Vec<Row>,
@@ -154,7 +160,7 @@ async fn keep_meant(
     for first in (0..rows.len()).step_by(NAMES_AT_ONCE) {
         let player = |row: &Row| Player::new(&row.player).expect("the reader has checked it");
         let players = rows[first..].iter().take(NAMES_AT_ONCE).map(player).collect();
-        let players = names::for_scores(api, deadline, players).await?;
+        let players = names::resolve_all(api, deadline, players).await?;
         for (at, player) in (first..).zip(players) {
             match player {
                 Ok(player) => {
@@ -162,7 +168,9 @@ async fn keep_meant(
                     rows.swap(kept, at);
                     kept += 1;
                 }
-                Err(problem) => refused.add(RefusedRow::of(&rows[at], problem.parts().1)),
+                Err(problem) => {
+                    refused.add(RefusedRow::from_row(&rows[at], problem.code_and_detail().1))
+                }
             }
         }
         yield_now().await;
@@ -173,36 +181,40 @@ async fn keep_meant(
 
 /// The problem that stopped an import after `counted` scores. They stay, so only the same key keeps
 /// them from counting twice.
-fn stopped(problem: Problem, counted: usize, has_key: bool) -> Problem {
+fn partial_import_problem(problem: Problem, counted: usize, has_key: bool) -> Problem {
     if counted == 0 {
         return problem;
     }
-    let (code, detail) = problem.parts();
+    let (code, detail) = problem.code_and_detail();
     // The sentences after the first are advice for a request that is not in parts.
     let why = detail.split(". ").next().unwrap_or_default().trim_end_matches('.');
     let why = why.strip_prefix("Nothing was added: ").unwrap_or(why);
     let why = format!("Part of the file has counted. The rest was stopped: {why}");
-    Problem::unknown(code, &why, has_key)
+    Problem::unknown_outcome(code, &why, has_key)
 }
 
 /// The good rows and the bad ones.
-fn read(file: &[u8], hints: Hints) -> Result<(Vec<Row>, RefusedRows), Problem> {
-    let unclear = |fault: Fault| {
+fn parse_rows(file: &[u8], hints: Hints) -> Result<(Vec<Row>, RefusedRows), Problem> {
+    let unclear = |fault: RowError| {
         // The parameters are called like the options of the command.
         let mut detail = fault.to_string();
         for name in ["format", "encoding", "decimal-mark", "player-column", "score-column"] {
             detail = detail.replace(&format!("--{name} "), &format!("{}=", name.replace('-', "_")));
         }
-        Problem::refused(Code::UnclearFile, format!("Nothing was added: {detail}."))
+        Problem::client_error(Code::UnclearFile, format!("Nothing was added: {detail}."))
     };
     let (mut rows, mut bad) = (Vec::new(), RefusedRows::default());
     for row in Reader::open(file, hints).map_err(unclear)? {
         match row {
-            Ok(row) => match row.metadata.as_deref().map_or(Ok(None), metadata::checked) {
-                Ok(metadata) => rows.push(Row { metadata, ..row }),
-                Err(error) => bad.add(RefusedRow::of(&row, &format!("the metadata {error}"))),
-            },
-            Err(Fault::Row(row)) => bad.add(row.into()),
+            Ok(row) => {
+                match row.metadata.as_deref().map_or(Ok(None), metadata::validate_and_compact) {
+                    Ok(metadata) => rows.push(Row { metadata, ..row }),
+                    Err(error) => {
+                        bad.add(RefusedRow::from_row(&row, &format!("the metadata {error}")))
+                    }
+                }
+            }
+            Err(RowError::Row(row)) => bad.add(row.into()),
             Err(fault) => return Err(unclear(fault)),
         }
     }
@@ -211,13 +223,13 @@ fn read(file: &[u8], hints: Hints) -> Result<(Vec<Row>, RefusedRows), Problem> {
 
 /// Checks that the body is declared as a file, and returns its encoding if that is declared too.
 fn charset(headers: &HeaderMap) -> Result<Option<String>, Problem> {
-    let declared = request::single(headers, &CONTENT_TYPE)?.unwrap_or_default();
+    let declared = request::single_header(headers, &CONTENT_TYPE)?.unwrap_or_default();
     let mut parts = declared.split(';').map(|part| part.trim().to_ascii_lowercase());
     let is_file = parts.next().is_some_and(|essence| MEDIA_TYPES.contains(&&*essence));
     if !is_file || headers.get(CONTENT_ENCODING).is_some_and(|coding| coding != "identity") {
         let detail = "Send the file uncompressed, with `Content-Type: text/csv`, \
             text/tab-separated-values, application/json or application/jsonl.";
-        return Err(Problem::refused(Code::UnsupportedMediaType, detail));
+        return Err(Problem::client_error(Code::UnsupportedMediaType, detail));
     }
     let charset = parts.find_map(|part| part.strip_prefix("charset=").map(str::to_owned));
     Ok(charset.map(|charset| charset.trim_matches('"').to_owned()))
@@ -233,7 +245,7 @@ impl RefusedRows {
     }
 
     /// These and the others, in the order of the file.
-    fn and(mut self, others: Self) -> Self {
+    fn merge(mut self, others: Self) -> Self {
         self.count += others.count;
         self.listed.extend(others.listed);
         self.listed.sort_by_key(|row| row.line);
@@ -249,7 +261,7 @@ impl From<BadRow> for RefusedRow {
 }
 
 impl RefusedRow {
-    fn of(row: &Row, reason: &str) -> Self {
+    fn from_row(row: &Row, reason: &str) -> Self {
         let (player, score) = (row.player.clone(), row.score.to_string());
         Self { line: row.line, player, score, reason: reason.to_owned() }
     }
@@ -272,7 +284,7 @@ pub(super) fn describe(document: &mut Document) {
     let formats = json!({ "enum": ["csv", "tsv", "json", "jsonl", "redis"] });
     document
         .operation(&routes::IMPORT, "importScores", "Submit the scores of a file")
-        .about(
+        .with_description(
             "The file has at most 1 MiB; `leaderboard import` takes longer ones. Bad rows are listed, and the others count.",
         )
         .query("format", "The format; by default, the content decides.", &formats)
@@ -281,11 +293,11 @@ pub(super) fn describe(document: &mut Document) {
         .query("player_column", "The column with the player: its name, or its number from 1.", &text)
         .query("score_column", "The column with the score: its name, or its number from 1.", &text)
         .query("season", "Count the scores only while this season is open.", &text)
-        .takes_any(true, &content)
-        .writes()
-        .refuses(&[Code::UnclearFile, Code::SeasonOver])
-        .answers(StatusCode::OK, "What counted", &Imported { counted: 3, refused: 1, rows: vec![row] })
-        .end();
+        .request_body(true, &content)
+        .idempotent_write()
+        .error_codes(&[Code::UnclearFile, Code::SeasonOver])
+        .json_response(StatusCode::OK, "What counted", &Imported { counted: 3, refused: 1, rows: vec![row] })
+        .finish();
 }
 
 #[cfg(test)]
@@ -295,22 +307,23 @@ mod tests {
 
     use super::*;
 
-    async fn told(problem: &Problem) -> Value {
+    async fn problem_json(problem: &Problem) -> Value {
         let body = http_body_util::BodyExt::collect(problem.render(None)).await;
         serde_json::from_slice(&body.unwrap().to_bytes()).unwrap()
     }
 
     #[tokio::test]
-    async fn after_a_part_has_counted_only_the_same_key_is_safe() {
+    async fn partial_import_is_retryable_only_with_same_key() {
         let no_leader = ProposeError::NotApplied(NotApplied::NoLeader);
         for problem in [
-            Problem::of_write(&no_leader, true),
-            problem_of(Outcome::UnknownBoard, &BoardId::new("b").unwrap()),
+            Problem::from_write_error(&no_leader, true),
+            refusal_to_problem(Outcome::UnknownBoard, &BoardId::new("b").unwrap()),
         ] {
-            let first = told(&stopped(problem.clone(), 0, true)).await;
+            let first = problem_json(&partial_import_problem(problem.clone(), 0, true)).await;
             assert_eq!(first["outcome"], "not_applied");
             for (has_key, retry) in [(true, "same_key_only"), (false, "never")] {
-                let later = told(&stopped(problem.clone(), 1000, has_key)).await;
+                let later =
+                    problem_json(&partial_import_problem(problem.clone(), 1000, has_key)).await;
                 assert_eq!(later["code"], first["code"]);
                 assert_eq!(
                     (&later["outcome"], &later["retry"]),
@@ -324,25 +337,25 @@ mod tests {
     }
 
     #[test]
-    fn all_bad_rows_are_counted_and_the_first_ones_kept() {
+    fn import_counts_all_bad_rows_and_lists_the_first() {
         let file = format!("player,score\n{}a,1\n", "x,\n".repeat(2 * LISTED_MAX));
-        let (rows, bad) = read(file.as_bytes(), Hints::default()).unwrap();
+        let (rows, bad) = parse_rows(file.as_bytes(), Hints::default()).unwrap();
         assert_eq!((rows.len(), bad.count, bad.listed.len()), (1, 2 * LISTED_MAX, LISTED_MAX));
         // The cluster refuses a row between them.
         let mut refused = RefusedRows::default();
-        refused.add(RefusedRow::of(&Row { line: 2, ..rows[0].clone() }, "why"));
-        let all = bad.and(refused);
+        refused.add(RefusedRow::from_row(&Row { line: 2, ..rows[0].clone() }, "why"));
+        let all = bad.merge(refused);
         assert_eq!((all.count, all.listed.len()), (2 * LISTED_MAX + 1, LISTED_MAX));
         assert_eq!((all.listed[1].player.as_str(), all.listed[2].line), ("a", 3));
     }
 
     #[test]
-    fn metadata_of_a_file_is_checked_and_compacted() {
+    fn imported_metadata_is_validated_and_compacted() {
         let deep = "[".repeat(33) + &"]".repeat(33);
         let wide = format!("[1,{}2]", " ".repeat(5000));
         let file = ["[1, 2]", &wide, "1e999", r#""\ud83d""#, &deep]
             .map(|metadata| format!(r#"{{"player":"a","score":1,"metadata":{metadata}}}"#));
-        let (rows, bad) = read(file.join("\n").as_bytes(), Hints::default()).unwrap();
+        let (rows, bad) = parse_rows(file.join("\n").as_bytes(), Hints::default()).unwrap();
         let kept: Vec<_> = rows.iter().map(|row| row.metadata.as_deref()).collect();
         assert_eq!((kept, bad.count), (vec![Some("[1,2]"); 2], 3));
     }

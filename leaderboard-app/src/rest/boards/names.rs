@@ -14,8 +14,8 @@ use crate::rest::support::request::Deadline;
 
 /// The row of the player with exactly this name or, if there is none, with the composed spelling of
 /// it.
-pub(crate) fn row_of<'a>(scores: Scores<'a>, player: &Player) -> Option<Row<'a>> {
-    scores.row_of(player).or_else(|| scores.row_of(&composed(player.as_str())?))
+pub(crate) fn find_row<'a>(scores: Scores<'a>, player: &Player) -> Option<Row<'a>> {
+    scores.row_of(player).or_else(|| scores.row_of(&to_nfc(player.as_str())?))
 }
 
 /// The players to whom a request gives scores, or the problem of each name. A name means the player
@@ -23,47 +23,48 @@ pub(crate) fn row_of<'a>(scores: Scores<'a>, player: &Player) -> Option<Row<'a>>
 ///
 /// # Errors
 /// If this node cannot learn whether there are such players.
-pub(crate) async fn for_scores(
+pub(crate) async fn resolve_all(
     api: &Api,
     deadline: Deadline,
     players: Vec<Player>,
 ) -> Result<Vec<Result<Player, Problem>>, Problem> {
-    if players.iter().all(|player| look_alike(player.as_str()).is_none()) {
+    if players.iter().all(|player| confusable_reason(player.as_str()).is_none()) {
         return Ok(players.into_iter().map(Ok).collect());
     }
     // All nodes must understand a name alike, also those that lag.
-    let state = api.raft.read_within(Consistency::Linearizable, deadline.left()).await;
-    let state = state.map_err(Problem::of_read)?;
-    Ok(players.into_iter().map(|player| for_score(&state, player)).collect())
+    let state = api.raft.read_within(Consistency::Linearizable, deadline.remaining()).await;
+    let state = state.map_err(Problem::from_read_error)?;
+    Ok(players.into_iter().map(|player| resolve_in_state(&state, player)).collect())
 }
 
-fn for_score(state: &Leaderboard, player: Player) -> Result<Player, Problem> {
-    if look_alike(player.as_str()).is_none() || state.has_player(&player) {
+fn resolve_in_state(state: &Leaderboard, player: Player) -> Result<Player, Problem> {
+    if confusable_reason(player.as_str()).is_none() || state.has_player(&player) {
         return Ok(player);
     }
-    let player = composed(player.as_str()).unwrap_or(player);
-    match look_alike(player.as_str()) {
-        Some(why) if !state.has_player(&player) => {
-            Err(Problem::refused(Code::InvalidName, format!("The name of the new player {why}.")))
-        }
+    let player = to_nfc(player.as_str()).unwrap_or(player);
+    match confusable_reason(player.as_str()) {
+        Some(why) if !state.has_player(&player) => Err(Problem::client_error(
+            Code::InvalidName,
+            format!("The name of the new player {why}."),
+        )),
         _ => Ok(player),
     }
 }
 
 /// The same for one player.
-pub(crate) async fn for_one(
+pub(crate) async fn resolve_one(
     api: &Api,
     deadline: Deadline,
     player: Player,
 ) -> Result<Player, Problem> {
-    if look_alike(player.as_str()).is_none() {
+    if confusable_reason(player.as_str()).is_none() {
         return Ok(player);
     }
-    Box::pin(for_scores(api, deadline, vec![player])).await?.remove(0)
+    Box::pin(resolve_all(api, deadline, vec![player])).await?.remove(0)
 }
 
 /// Why a new board or player cannot have this name, though it is valid.
-pub(crate) fn look_alike(name: &str) -> Option<String> {
+pub(crate) fn confusable_reason(name: &str) -> Option<String> {
     if name.is_ascii() && !name.starts_with(' ') && !name.ends_with(' ') {
         return None;
     }
@@ -73,17 +74,19 @@ pub(crate) fn look_alike(name: &str) -> Option<String> {
     let mut before = None;
     let mut characters = name.chars().peekable();
     while let Some(character) = characters.next() {
-        if shows_nothing(character) && !joins(before, character, characters.peek().copied()) {
+        if is_invisible(character)
+            && !is_meaningful_joiner(before, character, characters.peek().copied())
+        {
             let code = u32::from(character);
             return Some(format!("has a character that shows nothing (U+{code:04X})"));
         }
         before = Some(character);
     }
-    composed(name).map(|_| "is not in Unicode Normalization Form C".to_owned())
+    to_nfc(name).map(|_| "is not in Unicode Normalization Form C".to_owned())
 }
 
 /// The composed spelling of a name, if it is another one and as valid.
-fn composed(name: &str) -> Option<Player> {
+fn to_nfc(name: &str) -> Option<Player> {
     if name.is_ascii() || is_nfc_quick(name.chars()) == IsNormalized::Yes {
         return None;
     }
@@ -94,7 +97,7 @@ fn composed(name: &str) -> Option<Player> {
 
 /// Whether fonts draw nothing for the character: Default_Ignorable_Code_Point of Unicode 16, the
 /// separators of lines and paragraphs, annotation marks, and the blank Braille pattern.
-fn shows_nothing(character: char) -> bool {
+fn is_invisible(character: char) -> bool {
     matches!(character,
         '\u{ad}' | '\u{34f}' | '\u{61c}' | '\u{115f}' | '\u{1160}' | '\u{17b4}' | '\u{17b5}'
         | '\u{180b}'..='\u{180f}' | '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}'
@@ -105,11 +108,11 @@ fn shows_nothing(character: char) -> bool {
 
 /// Whether the character changes how its neighbours look, as in many emoji, and in Persian and
 /// Indian words. After Latin, Greek and Cyrillic letters it never does.
-fn joins(before: Option<char>, character: char, after: Option<char>) -> bool {
+fn is_meaningful_joiner(before: Option<char>, character: char, after: Option<char>) -> bool {
     let Some(before) = before else { return false };
-    let is_beyond = before > '\u{58f}' && (!shows_nothing(before) || before >= '\u{fe00}');
+    let is_beyond = before > '\u{58f}' && (!is_invisible(before) || before >= '\u{fe00}');
     match character {
-        '\u{200c}' | '\u{200d}' => is_beyond && after.is_some_and(|after| !shows_nothing(after)),
+        '\u{200c}' | '\u{200d}' => is_beyond && after.is_some_and(|after| !is_invisible(after)),
         // The key caps are a digit, `#` or `*`, this one, and the frame.
         '\u{fe0f}' if after == Some('\u{20e3}') => true,
         '\u{fe00}'..='\u{fe0f}' | '\u{e0020}'..='\u{e007f}' | '\u{e0100}'..='\u{e01ef}' => {
@@ -124,7 +127,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_that_look_like_others_are_not_for_new_players() {
+    fn confusable_player_names_are_rejected() {
         for name in [
             " anna",
             "anna ",
@@ -144,12 +147,12 @@ mod tests {
             "👨\u{200d}",
             "\u{200d}👨",
         ] {
-            assert!(look_alike(name).is_some(), "{name:?}");
+            assert!(confusable_reason(name).is_some(), "{name:?}");
         }
     }
 
     #[test]
-    fn names_of_all_languages_are_for_new_players() {
+    fn international_and_emoji_names_are_accepted() {
         for name in [
             "anna",
             "anna k.",
@@ -168,13 +171,13 @@ mod tests {
             "Нина",
             "한국",
         ] {
-            assert_eq!(look_alike(name), None, "{name:?}");
+            assert_eq!(confusable_reason(name), None, "{name:?}");
         }
     }
 
     #[test]
-    fn two_spellings_are_one_name() {
-        assert_eq!(composed("zoe\u{308}"), Player::new("zoë").ok());
-        assert_eq!((composed("zoë"), composed("zoe")), (None, None));
+    fn decomposed_name_is_normalized_to_nfc() {
+        assert_eq!(to_nfc("zoe\u{308}"), Player::new("zoë").ok());
+        assert_eq!((to_nfc("zoë"), to_nfc("zoe")), (None, None));
     }
 }

@@ -15,9 +15,9 @@ use serde::Serialize;
 use serde_json::json;
 
 use super::names;
-use super::view::{Head, Looking, RowJson, View, describe_season};
+use super::view::{Head, RankingQuery, RankingView, RowJson, describe_season};
 use crate::rest::support::api::Api;
-use crate::rest::support::params::{Params, player_called};
+use crate::rest::support::params::{Params, parse_player};
 use crate::rest::support::path;
 use crate::rest::support::problem::{Code, Problem};
 use crate::rest::support::read::PARAMETER;
@@ -40,10 +40,10 @@ struct PlayerJson<'a> {
     percentile: f64,
 }
 
-impl<'a> View<'a> {
+impl<'a> RankingView<'a> {
     pub(super) fn row_of(self, player: &Player) -> Result<Row<'a>, Problem> {
-        names::row_of(self.scores, player).ok_or_else(|| {
-            Problem::refused(Code::UnknownPlayer, format!("{player} has no score here."))
+        names::find_row(self.scores, player).ok_or_else(|| {
+            Problem::client_error(Code::UnknownPlayer, format!("{player} has no score here."))
         })
     }
 
@@ -60,17 +60,17 @@ fn percent(part: u64, of: u64) -> f64 {
 }
 
 /// `GET /v1/boards/{board}/players/{player}`
-pub(super) async fn one(api: Arc<Api>, mut request: Request) -> Result<Response, Problem> {
+pub(super) async fn get_player(api: Arc<Api>, mut request: Request) -> Result<Response, Problem> {
     let board = path::board(&request)?;
     let player = path::player(&mut request)?;
-    let mut params = Params::of_query(request.uri().query(), &["season", PARAMETER])?;
-    let looking = Looking::of(&request, &mut params, api.request_timeout)?;
-    let line = |view: View<'_>| {
+    let mut params = Params::from_query(request.uri().query(), &["season", PARAMETER])?;
+    let looking = RankingQuery::from_request(&request, &mut params, api.request_timeout)?;
+    let line = |view: RankingView<'_>| {
         let row = view.row_of(&player)?;
         let percentile = view.percentile_of(row.place.score);
         Ok(json(&PlayerJson { head: view.head(), row: row.into(), percentile }))
     };
-    looking.answer(&api, &board, line).await
+    looking.respond(&api, &board, line).await
 }
 
 /// One of the requested players.
@@ -95,45 +95,49 @@ struct Group<'a> {
 
 /// `POST /v1/boards/{board}/players:batchGet`: a read, although it is a `POST`, because a list of
 /// so many names does not fit into a path.
-pub(super) async fn several(api: Arc<Api>, mut request: Request) -> Result<Response, Problem> {
+pub(super) async fn batch_get_players(
+    api: Arc<Api>,
+    mut request: Request,
+) -> Result<Response, Problem> {
     let board = path::board(&request)?;
-    let mut params = Params::of_query(request.uri().query(), &["season", PARAMETER])?;
-    let looking = Looking::of(&request, &mut params, api.request_timeout)?;
+    let mut params = Params::from_query(request.uri().query(), &["season", PARAMETER])?;
+    let looking = RankingQuery::from_request(&request, &mut params, api.request_timeout)?;
     let body = std::mem::take(request.body_mut());
-    let deadline = Deadline::of(request.headers(), api.request_timeout)?;
+    let deadline = Deadline::from_headers(request.headers(), api.request_timeout)?;
     let params = read_object(request.headers(), body, deadline, &["players"]).await?;
     let players = read_players(params)?;
-    let group = |view: View<'_>| {
+    let group = |view: RankingView<'_>| {
         let mut seen = HashSet::new();
-        let found =
-            players.iter().map(|player| names::row_of(view.scores, player).ok_or(player.as_str()));
+        let found = players
+            .iter()
+            .map(|player| names::find_row(view.scores, player).ok_or(player.as_str()));
         // Two spellings of a name can be one player.
         let found = found.filter(|row| row.as_ref().map_or(true, |row| seen.insert(row.player)));
         let (rows, unknown): (Vec<_>, Vec<_>) = found.partition(Result::is_ok);
-        let players = among_themselves(view, rows.into_iter().flatten().collect());
+        let players = rank_within_group(view, rows.into_iter().flatten().collect());
         let unknown = unknown.into_iter().filter_map(Result::err).collect();
         Ok(json(&Group { head: view.head(), players, unknown }))
     };
-    looking.answer(&api, &board, group).await
+    looking.respond(&api, &board, group).await
 }
 
 fn read_players(mut params: Params) -> Result<Vec<Player>, Problem> {
-    let names = params.texts("players", 1..=PLAYERS_MAX)?;
-    let names = names.ok_or_else(|| params.missing("players"))?;
+    let names = params.string_list("players", 1..=PLAYERS_MAX)?;
+    let names = names.ok_or_else(|| params.missing_error("players"))?;
     let mut seen = HashSet::new();
     let player = |(called, name): &(String, String)| {
-        let player = player_called(called, name)?;
+        let player = parse_player(called, name)?;
         if seen.insert(player.clone()) {
             return Ok(player);
         }
         let detail = format!("`{called}` appears twice.");
-        Err(Problem::refused(Code::DuplicateParameter, detail))
+        Err(Problem::client_error(Code::DuplicateParameter, detail))
     };
     names.iter().map(player).collect()
 }
 
 /// The rows in order, each with its rank within the group, by the rules of the board.
-fn among_themselves<'a>(view: View<'a>, mut rows: Vec<Row<'a>>) -> Vec<Among<'a>> {
+fn rank_within_group<'a>(view: RankingView<'a>, mut rows: Vec<Row<'a>>) -> Vec<Among<'a>> {
     let rules = view.board.rules();
     rows.sort_unstable_by_key(|row| {
         let score = row.place.score.get();
@@ -156,9 +160,9 @@ pub(super) fn describe(document: &mut Document) {
     let one = document.operation(&routes::GET_PLAYER, "getPlayer", "Get a player's rank");
     let line = PlayerJson { head: Head::EXAMPLE, row: RowJson::EXAMPLE, percentile: 100.0 };
     describe_season(one)
-        .reads()
-        .answers(StatusCode::OK, "The player's rank and score", &line)
-        .end();
+        .board_read()
+        .json_response(StatusCode::OK, "The player's rank and score", &line)
+        .finish();
     let group =
         document.operation(&routes::GET_PLAYERS, "getPlayers", "Get several players' ranks");
     let names = json!({
@@ -177,14 +181,18 @@ pub(super) fn describe(document: &mut Document) {
         unknown: vec!["bob"],
     };
     describe_season(group)
-        .about("Their ranks on the board, and among each other. Changes nothing.")
-        .takes(true, &schema, &json!({ "friends": { "value": { "players": ["alice", "bob"] } } }))
-        .reads()
-        .refuses(&[Code::InvalidName])
-        .answers(
+        .with_description("Their ranks on the board, and among each other. Changes nothing.")
+        .json_body(
+            true,
+            &schema,
+            &json!({ "friends": { "value": { "players": ["alice", "bob"] } } }),
+        )
+        .board_read()
+        .error_codes(&[Code::InvalidName])
+        .json_response(
             StatusCode::OK,
             "Players with a score, best first, and players without one",
             &example,
         )
-        .end();
+        .finish();
 }

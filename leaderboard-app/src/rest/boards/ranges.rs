@@ -15,7 +15,7 @@ use serde_json::json;
 
 use super::cursor;
 use super::cursor::Cursor;
-use super::view::{Head, Looking, RowJson, View, describe_season};
+use super::view::{Head, RankingQuery, RankingView, RowJson, describe_season};
 use crate::rest::support::api::Api;
 use crate::rest::support::params::Params;
 use crate::rest::support::path;
@@ -43,7 +43,7 @@ struct Window<'a> {
 }
 
 impl<'a> Window<'a> {
-    fn of(view: View<'a>, rows: impl Iterator<Item = Row<'a>>) -> Self {
+    fn from_rows(view: RankingView<'a>, rows: impl Iterator<Item = Row<'a>>) -> Self {
         Self { head: view.head(), rows: rows.map(RowJson::from).collect() }
     }
 }
@@ -58,37 +58,42 @@ struct Page<'a> {
 }
 
 /// `GET /v1/boards/{board}/top`
-pub(super) async fn top(api: Arc<Api>, request: Request) -> Result<Response, Problem> {
+pub(super) async fn get_top(api: Arc<Api>, request: Request) -> Result<Response, Problem> {
     let board = path::board(&request)?;
     let mut params =
-        Params::of_query(request.uri().query(), &["n", "cursor", "season", PARAMETER])?;
-    let looking = Looking::of(&request, &mut params, api.request_timeout)?;
+        Params::from_query(request.uri().query(), &["n", "cursor", "season", PARAMETER])?;
+    let looking = RankingQuery::from_request(&request, &mut params, api.request_timeout)?;
     let rows = params.integer("n", 1..=ROWS_MAX)?.unwrap_or(ROWS);
     let cursor = params.text("cursor")?.map(|text| cursor::decode(&board, &text));
     let cursor = cursor.map(|cursor| cursor.ok_or_else(invalid_cursor)).transpose()?;
-    let in_link = looking.in_link();
+    let in_link = looking.link_param();
     let looking = match cursor {
         None => looking,
-        Some(cursor) => looking.not_before(cursor.index),
+        Some(cursor) => looking.with_min_index(cursor.index),
     };
-    let page = |view: View<'_>| {
+    let page = |view: RankingView<'_>| {
         let after = cursor.map(|cursor| cursor.place_in(view.season).ok_or_else(invalid_cursor));
         let rows = usize::try_from(rows).expect("at most 1000");
-        Ok(page(view, rows, after.transpose()?, &in_link))
+        Ok(page_response(view, rows, after.transpose()?, &in_link))
     };
-    looking.answer(&api, &board, page).await
+    looking.respond(&api, &board, page).await
 }
 
 fn invalid_cursor() -> Problem {
-    Problem::refused(
+    Problem::client_error(
         Code::InvalidCursor,
         "Use `next` of the previous page, unchanged. A cursor is valid for one board and one \
          season.",
     )
 }
 
-/// A page, and a link to the next one, which contains `in_link`.
-fn page(view: View<'_>, rows: usize, after: Option<Place>, in_link: &str) -> Response {
+/// A page, and a link to the next one, which contains `link_param`.
+fn page_response(
+    view: RankingView<'_>,
+    rows: usize,
+    after: Option<Place>,
+    in_link: &str,
+) -> Response {
     let (page, end) = cursor::page(view.scores, rows, after);
     let next = end.map(|end| {
         let encode = |text| utf8_percent_encode(text, PLAIN);
@@ -100,45 +105,49 @@ fn page(view: View<'_>, rows: usize, after: Option<Place>, in_link: &str) -> Res
         // Relative, because a proxy may have the service below any path.
         format!("top?n={rows}{season}&cursor={cursor}{in_link}")
     });
-    let window = Window::of(view, page.into_iter());
+    let window = Window::from_rows(view, page.into_iter());
     let mut response = json(&Page { window, next: next.as_deref() });
-    response.headers_mut().extend(next.as_deref().map(cursor::link_to));
+    response.headers_mut().extend(next.as_deref().map(cursor::next_link_header));
     response
 }
 
 /// `GET /v1/boards/{board}/ranks`: the rows from one rank to another, both included.
-pub(super) async fn ranks(api: Arc<Api>, request: Request) -> Result<Response, Problem> {
+pub(super) async fn get_rank_range(api: Arc<Api>, request: Request) -> Result<Response, Problem> {
     let board = path::board(&request)?;
-    let mut params = Params::of_query(request.uri().query(), &["from", "to", "season", PARAMETER])?;
-    let looking = Looking::of(&request, &mut params, api.request_timeout)?;
+    let mut params =
+        Params::from_query(request.uri().query(), &["from", "to", "season", PARAMETER])?;
+    let looking = RankingQuery::from_request(&request, &mut params, api.request_timeout)?;
     let from = params.integer("from", 1..=Score::MAX.get())?.unwrap_or(1);
     let to = params.integer("to", from..=from + ROWS_MAX - 1)?.unwrap_or(from + ROWS - 1);
-    let window = |view: View<'_>| {
+    let window = |view: RankingView<'_>| {
         let rows = view.scores.rows_at(from.unsigned_abs() - 1);
         let count = usize::try_from(to - from + 1).expect("at most 1000");
-        Ok(json(&Window::of(view, rows.take(count))))
+        Ok(json(&Window::from_rows(view, rows.take(count))))
     };
-    looking.answer(&api, &board, window).await
+    looking.respond(&api, &board, window).await
 }
 
 /// `GET /v1/boards/{board}/players/{player}/around`: a player and the neighbours.
-pub(super) async fn around(api: Arc<Api>, mut request: Request) -> Result<Response, Problem> {
+pub(super) async fn get_neighbours(
+    api: Arc<Api>,
+    mut request: Request,
+) -> Result<Response, Problem> {
     let board = path::board(&request)?;
     let player = path::player(&mut request)?;
     let mut params =
-        Params::of_query(request.uri().query(), &["above", "below", "season", PARAMETER])?;
-    let looking = Looking::of(&request, &mut params, api.request_timeout)?;
+        Params::from_query(request.uri().query(), &["above", "below", "season", PARAMETER])?;
+    let looking = RankingQuery::from_request(&request, &mut params, api.request_timeout)?;
     let mut side = |name| params.integer(name, 0..=ROWS_MAX / 2);
     let above = side("above")?.unwrap_or(NEIGHBOURS).unsigned_abs();
     let below = side("below")?.unwrap_or(NEIGHBOURS).unsigned_abs();
-    let window = |view: View<'_>| {
+    let window = |view: RankingView<'_>| {
         let row = view.row_of(&player)?;
         let (before, _) = view.scores.position_of(row.place);
         let first = before.saturating_sub(above);
         let count = usize::try_from(before - first + 1 + below).expect("at most 1001");
-        Ok(json(&Window::of(view, view.scores.rows_at(first).take(count))))
+        Ok(json(&Window::from_rows(view, view.scores.rows_at(first).take(count))))
     };
-    looking.answer(&api, &board, window).await
+    looking.respond(&api, &board, window).await
 }
 
 pub(super) fn describe(document: &mut Document) {
@@ -146,29 +155,29 @@ pub(super) fn describe(document: &mut Document) {
     let number = |min: i64, max: i64| json!({ "type": "integer", "minimum": min, "maximum": max });
     let top = document.operation(&routes::TOP, "top", "Get the top, in pages");
     describe_season(top)
-        .about("`next` and the header `Link` lead to the next page, on any node.")
+        .with_description("`next` and the header `Link` lead to the next page, on any node.")
         .query("n", "Players per page; default 10.", &number(1, ROWS_MAX))
         .query("cursor", "End of the previous page, from its `next`.", &json!({ "type": "string" }))
-        .reads()
-        .pages()
-        .refuses(&[Code::InvalidCursor])
-        .answers(StatusCode::OK, "A page", &Page { window: rows(), next: None })
-        .end();
+        .board_read()
+        .paginated()
+        .error_codes(&[Code::InvalidCursor])
+        .json_response(StatusCode::OK, "A page", &Page { window: rows(), next: None })
+        .finish();
     let ranks = document.operation(&routes::RANKS, "ranks", "Get a range of ranks");
     describe_season(ranks)
-        .about("Both ranks are included; at most 1,000 players.")
+        .with_description("Both ranks are included; at most 1,000 players.")
         .query("from", "First rank; default 1.", &number(1, Score::MAX.get()))
         .query("to", "Last rank; default 9 more than `from`.", &number(1, Score::MAX.get()))
-        .reads()
-        .answers(StatusCode::OK, "The players in this range", &rows())
-        .end();
+        .board_read()
+        .json_response(StatusCode::OK, "The players in this range", &rows())
+        .finish();
     let around =
         document.operation(&routes::AROUND, "around", "Get a player and the neighbouring ranks");
     let most = number(0, ROWS_MAX / 2);
     describe_season(around)
         .query("above", "Number of better players; default 5.", &most)
         .query("below", "Number of worse players; default 5.", &most)
-        .reads()
-        .answers(StatusCode::OK, "The players in this range", &rows())
-        .end();
+        .board_read()
+        .json_response(StatusCode::OK, "The players in this range", &rows())
+        .finish();
 }

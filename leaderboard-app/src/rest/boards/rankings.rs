@@ -16,12 +16,12 @@ use serde::Serialize;
 use serde_json::json;
 
 use super::cursor::Cursor;
-use super::votes::player_of;
+use super::votes::player_param;
 use super::{cursor, names};
 use crate::rest::support::api::Api;
 use crate::rest::support::params::Params;
 use crate::rest::support::problem::{Code, Problem};
-use crate::rest::support::read::{PARAMETER, Reading};
+use crate::rest::support::read::{PARAMETER, ReadOptions};
 use crate::rest::support::response::json;
 
 /// Maximum number of rows in a reply, and the default for `/player_rankings`.
@@ -55,35 +55,40 @@ struct PlayerJson<'a> {
 
 /// The first `n` of the ranking.
 pub(crate) async fn top_n_scores(api: Arc<Api>, request: Request) -> Result<Response, Problem> {
-    let (rows, reading) = read_top(&request, api.request_timeout)?;
+    let (rows, reading) = parse_top_request(&request, api.request_timeout)?;
     let top = |board: Board<'_>, _| {
         let top = board.all_time().rows_at(0).take(rows).map(RowJson::from);
         Ok(json(&top.collect::<Vec<_>>()))
     };
-    reading.answer(&api, &BoardId::default(), top).await
+    reading.read_board(&api, &BoardId::default(), top).await
 }
 
 /// The number of rows, and the options of the read; `timeout` is for requests that set none.
-pub(crate) fn read_top(request: &Request, timeout: Duration) -> Result<(usize, Reading), Problem> {
-    let mut params = Params::of_query(request.uri().query(), &["n", PARAMETER])?;
-    let reading = Reading::of(request, &mut params, timeout)?;
-    Ok((rows_wanted(&mut params, "n", TOP_ROWS)?, reading))
+pub(crate) fn parse_top_request(
+    request: &Request,
+    timeout: Duration,
+) -> Result<(usize, ReadOptions), Problem> {
+    let mut params = Params::from_query(request.uri().query(), &["n", PARAMETER])?;
+    let reading = ReadOptions::from_request(request, &mut params, timeout)?;
+    Ok((row_count_param(&mut params, "n", TOP_ROWS)?, reading))
 }
 
 /// The whole ranking page by page, or one player's line.
 pub(crate) async fn player_rankings(api: Arc<Api>, request: Request) -> Result<Response, Problem> {
-    let (asked, reading) = read_rankings(&request, api.request_timeout)?;
-    let in_link = reading.in_link();
+    let (asked, reading) = parse_rankings_request(&request, api.request_timeout)?;
+    let in_link = reading.link_param();
     let look = |board: Board<'_>, index| match asked {
-        Selection::Player(player) => one_player(board, &player),
-        Selection::Page { rows, after } => Ok(page(board, index, rows, after, &in_link)),
+        RankingsRequest::Player(player) => player_response(board, &player),
+        RankingsRequest::Page { rows, after } => {
+            Ok(page_response(board, index, rows, after, &in_link))
+        }
     };
-    reading.answer(&api, &BoardId::default(), look).await
+    reading.read_board(&api, &BoardId::default(), look).await
 }
 
 /// A request to `/player_rankings`.
 #[derive(Debug)]
-pub(crate) enum Selection {
+pub(crate) enum RankingsRequest {
     Player(Player),
     /// This many rows after this place, or the first ones.
     Page {
@@ -93,39 +98,39 @@ pub(crate) enum Selection {
 }
 
 /// Parses the request and the options of the read; `timeout` is for requests that set none.
-pub(crate) fn read_rankings(
+pub(crate) fn parse_rankings_request(
     request: &Request,
     timeout: Duration,
-) -> Result<(Selection, Reading), Problem> {
+) -> Result<(RankingsRequest, ReadOptions), Problem> {
     let allowed = &["limit", "cursor", "player", PARAMETER];
-    let mut params = Params::of_query(request.uri().query(), allowed)?;
-    let reading = Reading::of(request, &mut params, timeout)?;
+    let mut params = Params::from_query(request.uri().query(), allowed)?;
+    let reading = ReadOptions::from_request(request, &mut params, timeout)?;
     if params.has("player") && (params.has("limit") || params.has("cursor")) {
-        return Err(Problem::refused(
+        return Err(Problem::client_error(
             Code::ConflictingParameters,
             "`player` cannot be combined with `limit` and `cursor`.",
         ));
     }
-    if let Some(player) = player_of(&mut params)? {
-        return Ok((Selection::Player(player), reading));
+    if let Some(player) = player_param(&mut params)? {
+        return Ok((RankingsRequest::Player(player), reading));
     }
-    let rows = rows_wanted(&mut params, "limit", PAGE_ROWS)?;
+    let rows = row_count_param(&mut params, "limit", PAGE_ROWS)?;
     let Some(text) = params.text("cursor")? else {
-        return Ok((Selection::Page { rows, after: None }, reading));
+        return Ok((RankingsRequest::Page { rows, after: None }, reading));
     };
     let cursor = cursor::decode(&BoardId::default(), &text);
     let Some((place, index)) = cursor.and_then(|it| Some((it.place_in(None)?, it.index))) else {
-        return Err(Problem::refused(
+        return Err(Problem::client_error(
             Code::InvalidCursor,
             "Take the cursor from the previous page's Link header, unchanged, or leave it out \
              for the first page.",
         ));
     };
-    Ok((Selection::Page { rows, after: Some(place) }, reading.not_before(index)))
+    Ok((RankingsRequest::Page { rows, after: Some(place) }, reading.with_min_index(index)))
 }
 
-/// One page, and a link to the next one, which contains `in_link`.
-fn page(
+/// One page, and a link to the next one, which contains `link_param`.
+fn page_response(
     board: Board<'_>,
     index: LogIndex,
     rows: usize,
@@ -136,18 +141,19 @@ fn page(
     let mut response = json(&page.into_iter().map(RowJson::from).collect::<Vec<_>>());
     response.headers_mut().extend(end.map(|end| {
         let cursor = cursor::encode(board.id(), Cursor::new(end, None, index));
-        cursor::link_to(&format!("player_rankings?limit={rows}&cursor={cursor}{in_link}"))
+        cursor::next_link_header(&format!("player_rankings?limit={rows}&cursor={cursor}{in_link}"))
     }));
     response
 }
 
-fn one_player(board: Board<'_>, player: &Player) -> Result<Response, Problem> {
-    let unknown = || Problem::refused(Code::UnknownPlayer, format!("{player} has no score yet."));
-    let row = names::row_of(board.all_time(), player).ok_or_else(unknown)?;
+fn player_response(board: Board<'_>, player: &Player) -> Result<Response, Problem> {
+    let unknown =
+        || Problem::client_error(Code::UnknownPlayer, format!("{player} has no score yet."));
+    let row = names::find_row(board.all_time(), player).ok_or_else(unknown)?;
     Ok(json(&PlayerJson { row: row.into(), of: board.all_time().len() }))
 }
 
-fn rows_wanted(params: &mut Params, name: &str, default: i64) -> Result<usize, Problem> {
+fn row_count_param(params: &mut Params, name: &str, default: i64) -> Result<usize, Problem> {
     let rows = params.integer(name, 1..=ROWS_MAX)?.unwrap_or(default);
     Ok(usize::try_from(rows).expect("it was checked against 1 to 1000"))
 }
@@ -158,9 +164,9 @@ pub(crate) fn describe(document: &mut Document) {
     document
         .operation(&routes::TOP_N_SCORES, "topScores", "Get the best players")
         .query("n", "Number of players; default 10.", &rows)
-        .reads()
-        .answers(StatusCode::OK, "Players, best first", &vec![alice()])
-        .end();
+        .board_read()
+        .json_response(StatusCode::OK, "Players, best first", &vec![alice()])
+        .finish();
     let name = json!({ "$ref": "#/components/schemas/Name" });
     document
         .operation(
@@ -168,18 +174,18 @@ pub(crate) fn describe(document: &mut Document) {
             "playerRankings",
             "List all players in order, or get one",
         )
-        .about(
+        .with_description(
             "In pages; the header `Link` leads to the next one. With `player`, returns one \
              player and the number of players.",
         )
         .query("limit", "Players per page; default 100.", &rows)
         .query("cursor", "From the previous page's `Link`.", &json!({ "type": "string" }))
         .query("player", "Only this player.", &name)
-        .reads()
-        .pages()
-        .refuses(&[Code::InvalidCursor, Code::InvalidName, Code::UnknownPlayer])
-        .answers(StatusCode::OK, "One page, or one player", &Ranked::Page(vec![alice()]))
-        .end();
+        .board_read()
+        .paginated()
+        .error_codes(&[Code::InvalidCursor, Code::InvalidName, Code::UnknownPlayer])
+        .json_response(StatusCode::OK, "One page, or one player", &Ranked::Page(vec![alice()]))
+        .finish();
 }
 
 /// The answer of `/player_rankings`.

@@ -31,69 +31,69 @@ pub(super) const NAMES: &[&str] = &[
 
 /// Parses the rules that are given.
 pub(super) fn read(params: &mut Params) -> Result<RulesChange, Problem> {
-    let capacity = if params.null("capacity") {
+    let capacity = if params.take_null("capacity") {
         Some(None)
     } else {
         let capacity = params.integer("capacity", 1..=Score::MAX.get())?;
         capacity.map(|capacity| NonZeroU64::new(capacity.unsigned_abs()))
     };
-    let season = if params.null("season") {
+    let season = if params.take_null("season") {
         Some(None)
     } else {
         params.text("season")?.map(|name| season_name(params, &name)).transpose()?.map(Some)
     };
-    let windows = params.texts("windows", 0..=Window::ALL.len())?.map(|windows| {
-        windows.iter().map(|(name, window)| chosen(name, window)).collect::<Result<_, _>>()
+    let windows = params.string_list("windows", 0..=Window::ALL.len())?.map(|windows| {
+        windows.iter().map(|(name, window)| parse_enum(name, window)).collect::<Result<_, _>>()
     });
     Ok(RulesChange {
-        operator: choice(params, "operator")?,
-        order: choice(params, "order")?,
-        ranking: choice(params, "ranking")?,
+        operator: enum_param(params, "operator")?,
+        order: enum_param(params, "order")?,
+        ranking: enum_param(params, "ranking")?,
         capacity,
         bounds: bounds(params)?,
-        metadata_bytes_max: small(params, "metadata_bytes_max", METADATA_BYTES_MAX)?,
+        metadata_bytes_max: u16_param(params, "metadata_bytes_max", METADATA_BYTES_MAX)?,
         windows: windows.transpose()?,
         season,
-        seasons_kept: small(params, "seasons_kept", SEASONS_KEPT_MAX)?,
+        seasons_kept: u16_param(params, "seasons_kept", SEASONS_KEPT_MAX)?,
     })
 }
 
-fn choice<T: for<'a> Deserialize<'a>>(
+fn enum_param<T: for<'a> Deserialize<'a>>(
     params: &mut Params,
     name: &str,
 ) -> Result<Option<T>, Problem> {
-    params.text(name)?.map(|word| chosen(name, &word)).transpose()
+    params.text(name)?.map(|word| parse_enum(name, &word)).transpose()
 }
 
-fn chosen<T: for<'a> Deserialize<'a>>(name: &str, word: &str) -> Result<T, Problem> {
+fn parse_enum<T: for<'a> Deserialize<'a>>(name: &str, word: &str) -> Result<T, Problem> {
     T::deserialize(word.into_deserializer()).map_err(|error: Error| {
-        Problem::refused(Code::OutOfRange, format!("`{name}` is not valid: {error}."))
+        Problem::client_error(Code::OutOfRange, format!("`{name}` is not valid: {error}."))
     })
 }
 
-fn small(params: &mut Params, name: &str, max: u16) -> Result<Option<u16>, Problem> {
+fn u16_param(params: &mut Params, name: &str, max: u16) -> Result<Option<u16>, Problem> {
     let number = params.integer(name, 0..=max.into())?;
     Ok(number.map(|number| u16::try_from(number).expect("it was checked against the most")))
 }
 
 fn bounds(params: &mut Params) -> Result<Option<Bounds>, Problem> {
-    if params.null("bounds") {
+    if params.take_null("bounds") {
         return Ok(Some(Bounds::default()));
     }
     let Some(mut given) = params.object("bounds", &["min", "max"])? else { return Ok(None) };
-    let mut bound = |name| given.score(name)?.ok_or_else(|| given.missing(name));
+    let mut bound = |name| given.score(name)?.ok_or_else(|| given.missing_error(name));
     let bounds = Bounds { min: bound("min")?, max: bound("max")? };
     if bounds.min > bounds.max {
         let detail = "`bounds.min` is higher than `bounds.max`.";
-        return Err(Problem::refused(Code::InvalidRules, detail));
+        return Err(Problem::client_error(Code::InvalidRules, detail));
     }
     Ok(Some(bounds))
 }
 
 fn season_name(params: &Params, name: &str) -> Result<SeasonName, Problem> {
     SeasonName::new(name).map_err(|error| {
-        let detail = format!("`{}` {error}.", params.called("season"));
-        Problem::refused(Code::InvalidName, detail)
+        let detail = format!("`{}` {error}.", params.qualified_name("season"));
+        Problem::client_error(Code::InvalidName, detail)
     })
 }
 
@@ -147,7 +147,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_rule_can_be_given_and_is_described() {
+    fn every_board_rule_is_parsed_and_in_schema() {
         let rules = serde_json::to_value(Rules::default()).unwrap();
         let mut names: Vec<_> = NAMES.to_vec();
         names.sort_unstable();

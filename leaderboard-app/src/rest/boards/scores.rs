@@ -23,7 +23,7 @@ use crate::rest::support::path;
 use crate::rest::support::problem::{Code, Problem};
 use crate::rest::support::request::Deadline;
 use crate::rest::support::response::json;
-use crate::rest::support::write::{Writing, problem_of, unrecorded};
+use crate::rest::support::write::{WriteOptions, mark_unrecorded, refusal_to_problem};
 
 /// The result of a submitted score.
 #[derive(Serialize, JsonSchema)]
@@ -104,19 +104,19 @@ enum Told<'a> {
 }
 
 /// A score as it was sent.
-pub(super) struct Sent {
+pub(super) struct ParsedScore {
     player: Player,
     score: Score,
     metadata: Option<String>,
 }
 
 /// A score that cannot count, whatever the state of the board is.
-struct Unfit {
+struct InvalidScore {
     player: Option<String>,
     problem: Problem,
 }
 
-impl Unfit {
+impl InvalidScore {
     /// `item` is the JSON of the score.
     fn new(problem: Problem, item: &str) -> Self {
         let members: Option<Value> = serde_json::from_str(item).ok();
@@ -124,45 +124,52 @@ impl Unfit {
         Self { player, problem }
     }
 
-    fn result(&self) -> Settled<'_> {
+    fn to_result(&self) -> Settled<'_> {
         let Self { player, problem } = self;
-        Settled::Refused(Refused { player: player.as_deref(), error: Reason::of(problem) })
+        Settled::Refused(Refused {
+            player: player.as_deref(),
+            error: Reason::from_problem(problem),
+        })
     }
 }
 
-impl Sent {
+impl ParsedScore {
     const NAMES: &'static [&'static str] = &["player", "score", "metadata"];
 
     fn read(params: &mut Params) -> Result<Self, Problem> {
         let player = params.player("player")?;
-        Self::of_player(player, params)
+        Self::read_for_player(player, params)
     }
 
     /// Parses a valid score in its usual form, several times faster than [`Self::read`], which
     /// knows all other forms and can say what is wrong.
-    fn plain(json: &str) -> Option<Self> {
+    fn parse_fast(json: &str) -> Option<Self> {
         #[derive(Deserialize)]
         #[serde(deny_unknown_fields)]
-        struct Plain<'a> {
+        struct PlainScore<'a> {
             player: &'a str,
             score: i64,
         }
         // serde would take an array too.
-        let Plain { player, score } =
+        let PlainScore { player, score } =
             serde_json::from_str(json).ok().filter(|_| json.starts_with('{'))?;
         Some(Self { player: Player::new(player).ok()?, score: Score::new(score)?, metadata: None })
     }
 
     /// Parses the score of a player whose name is known.
-    pub(super) fn of_player(player: Player, params: &mut Params) -> Result<Self, Problem> {
-        let score = params.score("score")?.ok_or_else(|| params.missing("score"))?;
+    pub(super) fn read_for_player(player: Player, params: &mut Params) -> Result<Self, Problem> {
+        let score = params.score("score")?.ok_or_else(|| params.missing_error("score"))?;
         let metadata = params.metadata("metadata")?;
         Ok(Self { player, score, metadata })
     }
 
     /// The score, for the player that its sender means.
-    pub(super) async fn meant(self, api: &Api, deadline: Deadline) -> Result<Self, Problem> {
-        let player = names::for_one(api, deadline, self.player).await?;
+    pub(super) async fn resolve_player(
+        self,
+        api: &Api,
+        deadline: Deadline,
+    ) -> Result<Self, Problem> {
+        let player = names::resolve_one(api, deadline, self.player).await?;
         Ok(Self { player, ..self })
     }
 
@@ -171,7 +178,7 @@ impl Sent {
         Submission { player: player.as_str(), score: *score, metadata: metadata.as_deref() }
     }
 
-    pub(super) fn settled(
+    pub(super) fn to_receipt(
         &self,
         outcome: Outcome,
         position: LogPosition,
@@ -194,12 +201,13 @@ impl Sent {
     }
 
     /// The result for one of several scores.
-    fn result(&self, outcome: Outcome, position: LogPosition, board: &BoardId) -> Settled<'_> {
-        match self.settled(outcome, position) {
+    fn to_result(&self, outcome: Outcome, position: LogPosition, board: &BoardId) -> Settled<'_> {
+        match self.to_receipt(outcome, position) {
             Ok(receipt) => Settled::Counted(receipt),
             Err(refusal) => {
-                let (player, problem) = (Some(self.player.as_str()), problem_of(refusal, board));
-                Settled::Refused(Refused { player, error: Reason::of(&problem) })
+                let (player, problem) =
+                    (Some(self.player.as_str()), refusal_to_problem(refusal, board));
+                Settled::Refused(Refused { player, error: Reason::from_problem(&problem) })
             }
         }
     }
@@ -209,41 +217,41 @@ impl Sent {
 pub(super) async fn submit(api: Arc<Api>, request: Request) -> Result<Response, Problem> {
     let board = path::board(&request)?;
     let allowed = &["player", "score", "metadata", "scores", "season"];
-    let (mut params, writing) = Writing::of(request, allowed, api.request_timeout).await?;
+    let (mut params, writing) = WriteOptions::parse(request, allowed, api.request_timeout).await?;
     let season = params.text("season")?;
     if let Some(season) = &season {
         check_season(season)?;
     }
-    if let Some(rows) = read_several(&mut params)? {
-        let rows = meant(&api, &writing, rows).await?;
-        return submit_several(&api, &writing, &board, season.as_deref(), &rows).await;
+    if let Some(rows) = read_batch(&mut params)? {
+        let rows = resolve_players(&api, &writing, rows).await?;
+        return submit_batch(&api, &writing, &board, season.as_deref(), &rows).await;
     }
-    let sent = Sent::read(&mut params)?.meant(&api, writing.deadline).await?;
+    let sent = ParsedScore::read(&mut params)?.resolve_player(&api, writing.deadline).await?;
     let scores = vec![sent.submission()];
     let change = Change::Submit { board: board.as_str(), season: season.as_deref(), scores };
     let decided = writing.propose(&api, &change).await?;
     let position = decided.position();
-    let receipt = decided.only(&board, |outcome| sent.settled(outcome, position))?;
-    Ok(decided.answer(&Told::One(receipt)))
+    let receipt = decided.single_outcome(&board, |outcome| sent.to_receipt(outcome, position))?;
+    Ok(decided.respond(&Told::One(receipt)))
 }
 
 /// The scores that can be read, each for the player that its sender means.
-async fn meant(
+async fn resolve_players(
     api: &Api,
-    writing: &Writing,
-    mut rows: Vec<Result<Sent, Unfit>>,
-) -> Result<Vec<Result<Sent, Unfit>>, Problem> {
-    if rows.iter().flatten().all(|sent| names::look_alike(sent.player.as_str()).is_none()) {
+    writing: &WriteOptions,
+    mut rows: Vec<Result<ParsedScore, InvalidScore>>,
+) -> Result<Vec<Result<ParsedScore, InvalidScore>>, Problem> {
+    if rows.iter().flatten().all(|sent| names::confusable_reason(sent.player.as_str()).is_none()) {
         return Ok(rows); // As for most requests, without copying the names.
     }
     let players = rows.iter().flatten().map(|sent| sent.player.clone()).collect();
-    let mut players = names::for_scores(api, writing.deadline, players).await?.into_iter();
+    let mut players = names::resolve_all(api, writing.deadline, players).await?.into_iter();
     for row in &mut rows {
         let Ok(sent) = row else { continue };
         match players.next().expect("there is one for each score") {
             Ok(player) => sent.player = player,
             Err(problem) => {
-                *row = Err(Unfit { player: Some(sent.player.as_str().to_owned()), problem });
+                *row = Err(InvalidScore { player: Some(sent.player.as_str().to_owned()), problem });
             }
         }
     }
@@ -251,37 +259,37 @@ async fn meant(
 }
 
 /// Submits those of several scores that can be read, and answers with a result for each.
-async fn submit_several(
+async fn submit_batch(
     api: &Api,
-    writing: &Writing,
+    writing: &WriteOptions,
     board: &BoardId,
     season: Option<&str>,
-    rows: &[Result<Sent, Unfit>],
+    rows: &[Result<ParsedScore, InvalidScore>],
 ) -> Result<Response, Problem> {
-    let scores: Vec<_> = rows.iter().flatten().map(Sent::submission).collect();
+    let scores: Vec<_> = rows.iter().flatten().map(ParsedScore::submission).collect();
     if scores.is_empty() {
-        let results = rows.iter().filter_map(|row| row.as_ref().err()).map(Unfit::result);
-        return Ok(unrecorded(json(&Told::Several(Results { results: results.collect() }))));
+        let results = rows.iter().filter_map(|row| row.as_ref().err()).map(InvalidScore::to_result);
+        return Ok(mark_unrecorded(json(&Told::Several(Results { results: results.collect() }))));
     }
     let decided =
         writing.propose(api, &Change::Submit { board: board.as_str(), season, scores }).await?;
     if let Some(refusal) = decided.replies.single() {
-        return Err(decided.refused(problem_of(refusal, board)));
+        return Err(decided.annotate_problem(refusal_to_problem(refusal, board)));
     }
     let mut outcomes = decided.replies.per_score().iter().copied();
     let results = rows.iter().map(|row| match row {
         Ok(sent) => {
             let outcome = outcomes.next().unwrap_or(Outcome::Unreadable);
-            sent.result(outcome, decided.position(), board)
+            sent.to_result(outcome, decided.position(), board)
         }
-        Err(unfit) => unfit.result(),
+        Err(unfit) => unfit.to_result(),
     });
-    Ok(decided.answer(&Told::Several(Results { results: results.collect() })))
+    Ok(decided.respond(&Told::Several(Results { results: results.collect() })))
 }
 
 impl Reason {
-    fn of(problem: &Problem) -> Self {
-        let (code, detail) = problem.parts();
+    fn from_problem(problem: &Problem) -> Self {
+        let (code, detail) = problem.code_and_detail();
         let (_, code, title) = code.describe();
         Self { code, title, detail: detail.to_owned() }
     }
@@ -289,11 +297,19 @@ impl Reason {
 
 /// Parses the scores of a request that has several. One that cannot be read does not affect the
 /// others.
-fn read_several(params: &mut Params) -> Result<Option<Vec<Result<Sent, Unfit>>>, Problem> {
-    let rows =
-        params.each("scores", SCORES_MAX, Sent::NAMES, Sent::plain, Sent::read, Unfit::new)?;
-    if rows.is_some() && Sent::NAMES.iter().any(|name| params.has(name)) {
-        return Err(Problem::refused(
+fn read_batch(
+    params: &mut Params,
+) -> Result<Option<Vec<Result<ParsedScore, InvalidScore>>>, Problem> {
+    let rows = params.map_objects(
+        "scores",
+        SCORES_MAX,
+        ParsedScore::NAMES,
+        ParsedScore::parse_fast,
+        ParsedScore::read,
+        InvalidScore::new,
+    )?;
+    if rows.is_some() && ParsedScore::NAMES.iter().any(|name| params.has(name)) {
+        return Err(Problem::client_error(
             Code::ConflictingParameters,
             "Put `player`, `score` and `metadata` into the items of `scores`, not beside it.",
         ));
@@ -315,7 +331,7 @@ pub(super) fn check_season(name: &str) -> Result<(), Problem> {
             "`season` must be the season's own name, as in 2026-W51.".to_owned()
         }
     };
-    Err(Problem::refused(Code::InvalidName, detail))
+    Err(Problem::client_error(Code::InvalidName, detail))
 }
 
 pub(super) fn describe(document: &mut Document) {
@@ -346,20 +362,20 @@ pub(super) fn describe(document: &mut Document) {
     });
     document
         .operation(&routes::SUBMIT_SCORES, "submitScores", "Submit scores")
-        .about(
+        .with_description(
             "Submit one score, or up to 1,000 in `scores`. Each is judged separately: if one \
              is malformed or breaks a rule of the board, its result says so, and the others count. With `season`, scores count only while that season is open, and the results refer to it.",
         )
-        .takes(true, &schema, &examples)
-        .changes()
-        .refuses(&[
+        .json_body(true, &schema, &examples)
+        .conditional_write()
+        .error_codes(&[
             Code::ConflictingParameters,
             Code::SeasonOver,
             Code::ScoreOutOfBounds,
             Code::MetadataTooLong,
         ])
-        .answers(StatusCode::OK, "The result of the score, or of each score", &Told::One(Receipt::EXAMPLE))
-        .end();
+        .json_response(StatusCode::OK, "The result of the score, or of each score", &Told::One(Receipt::EXAMPLE))
+        .finish();
 }
 
 #[cfg(test)]
@@ -367,20 +383,23 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_shortcut_takes_only_what_the_full_parser_reads_alike() {
+    fn fast_score_parser_matches_full_parser() {
         let players =
             [r#""a""#, r#""é ""#, r#""a\n""#, r#""\u0061""#, r#""""#, "\"\u{7f}\"", "1", "null"];
         let scores =
             ["7", "-7", "-0", "7.0", "7.5", "1e2", "9223372036854775807", r#""7""#, "null"];
         let mut taken = 0;
         for (player, score) in players.iter().flat_map(|it| scores.map(|score| (it, score))) {
-            assert!(Sent::plain(&format!("[{player},{score}]")).is_none());
+            assert!(ParsedScore::parse_fast(&format!("[{player},{score}]")).is_none());
             for more in ["", r#","score":1"#, r#","metadata":1"#, r#","other":1"#] {
                 let json = format!(r#"{{"score":{score}, "player":{player}{more}}}"#);
-                let Some(plain) = Sent::plain(&json) else { continue };
-                let mut params = Params::new(Sent::NAMES);
+                let Some(plain) = ParsedScore::parse_fast(&json) else { continue };
+                let mut params = Params::new(ParsedScore::NAMES);
                 params.add_json(json.as_bytes()).unwrap();
-                assert_eq!(plain.submission(), Sent::read(&mut params).unwrap().submission());
+                assert_eq!(
+                    plain.submission(),
+                    ParsedScore::read(&mut params).unwrap().submission()
+                );
                 taken += 1;
             }
         }

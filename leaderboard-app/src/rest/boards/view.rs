@@ -16,54 +16,54 @@ use serde_json::value::RawValue;
 use crate::rest::support::api::Api;
 use crate::rest::support::params::Params;
 use crate::rest::support::problem::{Code, Problem};
-use crate::rest::support::read::Reading;
+use crate::rest::support::read::ReadOptions;
 
 /// The ranking of all time, which is the default.
 pub(super) const ALL: &str = "all";
 
 /// A read of one ranking: its options, and the requested season: `all`, `day`, `week`, `month`,
 /// `current`, or a season's own name.
-pub(super) struct Looking {
-    reading: Reading,
+pub(super) struct RankingQuery {
+    reading: ReadOptions,
     season: Option<String>,
 }
 
-impl Looking {
-    pub(super) fn of(
+impl RankingQuery {
+    pub(super) fn from_request(
         request: &Request,
         params: &mut Params,
         timeout: Duration,
     ) -> Result<Self, Problem> {
-        let reading = Reading::of(request, params, timeout)?;
+        let reading = ReadOptions::from_request(request, params, timeout)?;
         Ok(Self { reading, season: params.text("season")?.filter(|season| season != ALL) })
     }
 
     /// The same, for a request that continues a response which reflected `index`.
-    pub(super) fn not_before(self, index: LogIndex) -> Self {
-        Self { reading: self.reading.not_before(index), ..self }
+    pub(super) fn with_min_index(self, index: LogIndex) -> Self {
+        Self { reading: self.reading.with_min_index(index), ..self }
     }
 
     /// The parameter for links that should be answered in the same way.
-    pub(super) fn in_link(&self) -> String {
-        self.reading.in_link()
+    pub(super) fn link_param(&self) -> String {
+        self.reading.link_param()
     }
 
     /// Responds with the result of `look` for the ranking.
-    pub(super) async fn answer(
+    pub(super) async fn respond(
         self,
         api: &Api,
         board: &BoardId,
-        look: impl FnOnce(View<'_>) -> Result<Response, Problem>,
+        look: impl FnOnce(RankingView<'_>) -> Result<Response, Problem>,
     ) -> Result<Response, Problem> {
         let season = self.season.as_deref();
-        let look = |board: Board<'_>, index| look(View::of(board, season, index)?);
-        self.reading.answer(api, board, look).await
+        let look = |board: Board<'_>, index| look(RankingView::for_season(board, season, index)?);
+        self.reading.read_board(api, board, look).await
     }
 }
 
 /// One ranking of a board.
 #[derive(Clone, Copy)]
-pub(super) struct View<'a> {
+pub(super) struct RankingView<'a> {
     pub(super) board: Board<'a>,
     /// The season's own name; `None` for all time.
     pub(super) season: Option<&'a str>,
@@ -72,14 +72,18 @@ pub(super) struct View<'a> {
     pub(super) index: LogIndex,
 }
 
-impl<'a> View<'a> {
-    fn of(board: Board<'a>, season: Option<&str>, index: LogIndex) -> Result<Self, Problem> {
+impl<'a> RankingView<'a> {
+    fn for_season(
+        board: Board<'a>,
+        season: Option<&str>,
+        index: LogIndex,
+    ) -> Result<Self, Problem> {
         let Some(name) = season else {
             return Ok(Self { board, season: None, scores: board.all_time(), index });
         };
         let season = board.season(name).ok_or_else(|| {
             let detail = format!("The board {} has no such season now.", board.id());
-            Problem::refused(Code::UnknownSeason, detail)
+            Problem::client_error(Code::UnknownSeason, detail)
         })?;
         Ok(Self { board, season: Some(season.name()), scores: season.scores(), index })
     }
@@ -129,7 +133,7 @@ pub(in crate::rest) fn describe_season(operation: Operation<'_>) -> Operation<'_
         was started by name, or a season's name.";
     let mut name = name_schema();
     name["examples"] = json!(["all", "week"]);
-    operation.query("season", description, &name).refuses(&[Code::UnknownSeason])
+    operation.query("season", description, &name).error_codes(&[Code::UnknownSeason])
 }
 
 impl<'a> From<Row<'a>> for RowJson<'a> {

@@ -22,8 +22,8 @@ use super::names;
 use crate::rest::support::api::Api;
 use crate::rest::support::params::Params;
 use crate::rest::support::problem::{Code, Problem};
-use crate::rest::support::request::{self, Media};
-use crate::rest::support::write::Writing;
+use crate::rest::support::request::{self, MediaType};
+use crate::rest::support::write::WriteOptions;
 
 /// The score of a vote that sets none.
 const DEFAULT_SCORE: i64 = 1;
@@ -41,10 +41,10 @@ struct Added<'a> {
 pub(crate) async fn add_vote(api: Arc<Api>, request: Request) -> Result<Response, Problem> {
     if request.headers().contains_key(IF_MATCH) {
         let detail = "/add_vote has no entity tag; use `POST /v1/boards/default/scores`.";
-        return Err(Problem::refused(Code::ConditionFailed, detail));
+        return Err(Problem::client_error(Code::ConditionFailed, detail));
     }
     let (mut vote, writing) = read_vote(request, api.request_timeout).await?;
-    vote.player = names::for_one(&api, writing.deadline, vote.player).await?;
+    vote.player = names::resolve_one(&api, writing.deadline, vote.player).await?;
     let fingerprint = vote.fingerprint();
     if let Some(idempotency) = &mut vote.idempotency {
         idempotency.fingerprint = fingerprint;
@@ -54,13 +54,13 @@ pub(crate) async fn add_vote(api: Arc<Api>, request: Request) -> Result<Response
     let command = Command::AddVote(vote.clone()).encode();
     let decided = writing.propose_as(&api, &change, command, true).await?;
     match decided.outcome() {
-        Outcome::Added(Receipt { score, rank, .. }) => Ok(decided.answer(&Added {
+        Outcome::Added(Receipt { score, rank, .. }) => Ok(decided.respond(&Added {
             player: vote.player.as_str(),
             score: score.get(),
             rank,
             index: decided.position().index.0,
         })),
-        refusal => Err(decided.refused(refused(&vote.player, refusal))),
+        refusal => Err(decided.annotate_problem(refusal_to_problem(&vote.player, refusal))),
     }
 }
 
@@ -68,30 +68,30 @@ pub(crate) async fn add_vote(api: Arc<Api>, request: Request) -> Result<Response
 pub(crate) async fn read_vote(
     request: Request,
     timeout: Duration,
-) -> Result<(AddVote, Writing), Problem> {
+) -> Result<(AddVote, WriteOptions), Problem> {
     let (head, body) = request.into_parts();
-    let writing = Writing::begin(&head.headers, timeout)?;
-    let media = Media::of(&head.headers)?;
+    let writing = WriteOptions::from_headers(&head.headers, timeout)?;
+    let media = MediaType::from_headers(&head.headers)?;
     let mut params = Params::new(&["player", "score"]);
     params.add_query(head.uri.query())?;
     let body = request::read_body(&head.headers, body, writing.deadline).await?;
     match media {
-        Media::Json => params.add_json(&body)?,
-        Media::Form => params.add_form(&body)?,
-        Media::Undeclared if body.is_empty() => {}
-        Media::Undeclared => {
-            return Err(Problem::refused(
+        MediaType::Json => params.add_json(&body)?,
+        MediaType::Form => params.add_form(&body)?,
+        MediaType::Undeclared if body.is_empty() => {}
+        MediaType::Undeclared => {
+            return Err(Problem::client_error(
                 Code::UnsupportedMediaType,
                 "The body has no Content-Type; send `Content-Type: application/json` with it.",
             ));
         }
     }
-    Ok((vote_of(params, writing.key.clone())?, writing))
+    Ok((vote_from_params(params, writing.key.clone())?, writing))
 }
 
-fn vote_of(mut params: Params, key: Option<IdempotencyKey>) -> Result<AddVote, Problem> {
-    let Some(player) = player_of(&mut params)? else {
-        return Err(Problem::refused(Code::MissingParameter, "`player` is missing."));
+fn vote_from_params(mut params: Params, key: Option<IdempotencyKey>) -> Result<AddVote, Problem> {
+    let Some(player) = player_param(&mut params)? else {
+        return Err(Problem::client_error(Code::MissingParameter, "`player` is missing."));
     };
     let bounds = Score::MIN.get()..=Score::MAX.get();
     let delta = params.integer("score", bounds)?.unwrap_or(DEFAULT_SCORE);
@@ -103,15 +103,15 @@ fn vote_of(mut params: Params, key: Option<IdempotencyKey>) -> Result<AddVote, P
 }
 
 /// The parameter `player`, if it was given.
-pub(crate) fn player_of(params: &mut Params) -> Result<Option<Player>, Problem> {
+pub(crate) fn player_param(params: &mut Params) -> Result<Option<Player>, Problem> {
     let Some(name) = params.text("player")? else { return Ok(None) };
     Player::new(&name)
         .map(Some)
-        .map_err(|error| Problem::refused(Code::InvalidName, format!("`player` {error}.")))
+        .map_err(|error| Problem::client_error(Code::InvalidName, format!("`player` {error}.")))
 }
 
 /// The refusal of the state machine; nothing was added.
-fn refused(player: &Player, why: Outcome) -> Problem {
+fn refusal_to_problem(player: &Player, why: Outcome) -> Problem {
     let (code, detail) = match why {
         Outcome::OutOfBounds { score, delta } => (
             Code::ScoreOutOfBounds,
@@ -127,10 +127,10 @@ fn refused(player: &Player, why: Outcome) -> Problem {
             // Nodes of a newer version may have understood the command.
             let why = "This node does not understand the command: the nodes run different \
                 versions. Upgrade them all";
-            return Problem::unknown(Code::Internal, why, false);
+            return Problem::unknown_outcome(Code::Internal, why, false);
         }
     };
-    Problem::refused(code, detail)
+    Problem::client_error(code, detail)
 }
 
 pub(crate) fn describe(document: &mut Document) {
@@ -155,16 +155,16 @@ pub(crate) fn describe(document: &mut Document) {
     });
     document
         .operation(&routes::ADD_VOTE, "addVote", "Add to a player's score")
-        .about(
+        .with_description(
             "Parameters may also be in the query. `GET` is refused, so that opening a link can't add a vote.",
         )
-        .takes_any(true, &content)
-        .writes()
-        .refuses(&[Code::ConditionFailed, Code::InvalidName, Code::ScoreOutOfBounds])
-        .answers(
+        .request_body(true, &content)
+        .idempotent_write()
+        .error_codes(&[Code::ConditionFailed, Code::InvalidName, Code::ScoreOutOfBounds])
+        .json_response(
             StatusCode::OK,
             "The vote counts",
             &Added { player: "alice", score: 10, rank: 1, index: 7 },
         )
-        .end();
+        .finish();
 }

@@ -13,7 +13,7 @@ use tokio::sync::{Semaphore, watch};
 use super::memory;
 use crate::feeds::streams::Streams;
 use crate::member_metadata;
-use crate::tasks::disk_space::DiskRoom;
+use crate::tasks::disk_space::DiskMonitor;
 use crate::tasks::erasure::Erasure;
 use crate::tasks::summary;
 
@@ -38,16 +38,16 @@ pub(crate) struct Api {
     /// The boards that clients follow.
     pub(crate) streams: Arc<Streams>,
     /// The free space on the disk.
-    pub(crate) disk: DiskRoom,
+    pub(crate) disk: DiskMonitor,
     /// The bound on memory.
-    pub(crate) memory: memory::Memory,
+    pub(crate) memory: memory::MemoryBudget,
     /// The newest version of commands that all members have been seen to know.
     pub(crate) commands: AtomicU32,
     /// The id of the cluster as a header, once it is known. It never changes.
     pub(crate) cluster_id: OnceLock<HeaderValue>,
     /// Erases removed persons from the disk.
     pub(crate) erasure: Erasure,
-    pub(crate) summaries: summary::Summaries,
+    pub(crate) summaries: summary::SummaryCache,
 }
 
 impl Api {
@@ -57,19 +57,22 @@ impl Api {
 
     pub(crate) fn cluster_id(&self) -> Option<&HeaderValue> {
         self.cluster_id.get().or_else(|| {
-            let id = id_text(self.raft.status().cluster_id?.get());
+            let id = format_id(self.raft.status().cluster_id?.get());
             Some(self.cluster_id.get_or_init(|| id.try_into().expect("hexadecimal digits")))
         })
     }
 
     /// Whether all members know this version of commands. An older node would stop at the first one.
-    pub(crate) fn all_know(&self, version: u32) -> bool {
+    pub(crate) fn all_members_support(&self, version: u32) -> bool {
         if self.commands.load(Ordering::Relaxed) >= version {
             return true;
         }
         let (addresses, membership) = (self.raft.addresses(), self.raft.status().raft.membership);
-        let knows =
-            |id| addresses.get(&id).is_some_and(|(_, it)| member_metadata::commands(it) >= version);
+        let knows = |id| {
+            addresses
+                .get(&id)
+                .is_some_and(|(_, it)| member_metadata::command_version(it) >= version)
+        };
         let all = membership.contains(self.node) && membership.nodes().all(knows);
         if all {
             self.commands.fetch_max(version, Ordering::Relaxed);
@@ -79,6 +82,6 @@ impl Api {
 }
 
 /// The id of a cluster or of a directory, as the API shows it.
-pub(crate) fn id_text(id: u128) -> String {
+pub(crate) fn format_id(id: u128) -> String {
     format!("{id:032x}")
 }

@@ -31,14 +31,18 @@ pub(crate) fn check(api: &Api, request: &Request, path: &routes::Path) -> Result
         }
         Some(_) => {
             let detail = "This node belongs to another cluster than the one in Raft-Cluster.";
-            Err(Problem::try_again(Code::WrongCluster, detail))
+            Err(Problem::retryable(Code::WrongCluster, detail))
         }
         None if is_about_node() => Ok(()),
-        None if meant == UNKNOWN_CLUSTER && (is_weak_read(request) || works_unnamed(api)) => Ok(()),
+        None if meant == UNKNOWN_CLUSTER
+            && (is_weak_read(request) || operates_without_cluster_id(api)) =>
+        {
+            Ok(())
+        }
         None => {
             let detail = "This node needs a leader to learn which cluster it belongs to; \
                 check that a majority of the nodes is running.";
-            Err(Problem::try_again(Code::NoLeader, detail))
+            Err(Problem::retryable(Code::NoLeader, detail))
         }
     }
 }
@@ -56,7 +60,7 @@ fn is_weak_read(request: &Request) -> bool {
 
 /// Whether the cluster works without an id, which it gets only when all voters are up and upgraded.
 /// Any other node without an id may be bootstrapping a second cluster.
-fn works_unnamed(api: &Api) -> bool {
+fn operates_without_cluster_id(api: &Api) -> bool {
     let status = api.raft.status();
     status.raft.leader.is_some() && status.awaits_upgrade.is_some()
 }

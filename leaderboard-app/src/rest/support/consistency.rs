@@ -29,11 +29,11 @@ impl Level {
         }
     }
 
-    pub(crate) const fn header(self) -> HeaderValue {
+    pub(crate) const fn header_value(self) -> HeaderValue {
         HeaderValue::from_static(self.name())
     }
 
-    pub(crate) fn named(name: &str) -> Option<Self> {
+    pub(crate) fn from_name(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|level| level.name() == name)
     }
 }

@@ -25,12 +25,12 @@ const BYTES_PER_SECOND_MIN: u32 = 64 << 10;
 const PIECES_MAX: usize = 2;
 
 /// The permission for one download.
-pub(crate) struct Slot(OwnedSemaphorePermit);
+pub(crate) struct DownloadPermit(OwnedSemaphorePermit);
 
-impl Slot {
+impl DownloadPermit {
     /// Takes one of `max` slots. The first is there also when memory is full; each further one needs
     /// room for a copy of the boards.
-    pub(crate) fn take(
+    pub(crate) fn acquire(
         api: &Api,
         slots: &Arc<Semaphore>,
         max: usize,
@@ -38,19 +38,19 @@ impl Slot {
     ) -> Result<Self, Problem> {
         let busy = max - slots.available_permits();
         let detail = match Arc::clone(slots).try_acquire_owned() {
-            Ok(slot) if api.memory.has_room_for_copies(busy) => return Ok(Self(slot)),
+            Ok(slot) if api.memory.can_fit_copies(busy) => return Ok(Self(slot)),
             Ok(_) => format!("This node has no memory for more {what} at once than {busy}."),
             Err(_) => format!("{max} {what} are in progress at this node."),
         };
-        Err(Problem::try_again(Code::Overloaded, detail))
+        Err(Problem::retryable(Code::Overloaded, detail))
     }
 
     /// A body with the bytes of `write`.
-    pub(crate) fn send(
+    pub(crate) fn stream_body(
         self,
         write: impl FnOnce(&mut dyn Write) -> io::Result<()> + Send + 'static,
     ) -> Body {
-        body_within(GRACE, move |to| {
+        body_with_deadline(GRACE, move |to| {
             let Self(_slot) = self;
             write(to)
         })
@@ -58,13 +58,13 @@ impl Slot {
 }
 
 /// A body that fails unless it is complete, so that no client takes a part for the whole file.
-fn body_within(
+fn body_with_deadline(
     grace: Duration,
     write: impl FnOnce(&mut dyn Write) -> io::Result<()> + Send + 'static,
 ) -> Body {
     let (to_relay, written) = mpsc::channel(1);
     let (to_client, pieces) = mpsc::channel(PIECES_MAX);
-    let writing = raft_env::task::spawn_blocking(move || write(&mut Pieces(to_relay)));
+    let writing = raft_env::task::spawn_blocking(move || write(&mut ChunkWriter(to_relay)));
     let (complete, is_complete) = oneshot::channel();
     tokio::spawn(async move {
         if relay(written, to_client, grace).await && matches!(writing.await, Ok(Ok(()))) {
@@ -97,9 +97,9 @@ async fn relay(mut from: mpsc::Receiver<Bytes>, to: mpsc::Sender<Bytes>, grace: 
 }
 
 /// Blocks the writing thread until the client accepts more.
-struct Pieces(mpsc::Sender<Bytes>);
+struct ChunkWriter(mpsc::Sender<Bytes>);
 
-impl Write for Pieces {
+impl Write for ChunkWriter {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let sent = raft_env::task::blocking_send(&self.0, Bytes::copy_from_slice(bytes));
         sent.map_err(|_| io::Error::from(io::ErrorKind::BrokenPipe))?;
@@ -118,9 +118,9 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn download_past_its_deadline_frees_its_data_and_fails() {
+    async fn download_past_deadline_fails_and_frees_data() {
         let (data, freed) = oneshot::channel::<()>();
-        let body = body_within(Duration::ZERO, move |to| {
+        let body = body_with_deadline(Duration::ZERO, move |to| {
             let _data = data;
             loop {
                 to.write_all(b"line")?;
@@ -131,9 +131,12 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn download_is_whole_only_if_all_was_written() {
-        let whole = body_within(GRACE, |to| (0..9).try_for_each(|_| to.write_all(b"a")));
+    async fn download_body_fails_on_write_error() {
+        let whole = body_with_deadline(GRACE, |to| (0..9).try_for_each(|_| to.write_all(b"a")));
         assert_eq!(whole.collect().await.unwrap().to_bytes(), "aaaaaaaaa");
-        body_within(GRACE, |_| Err(io::ErrorKind::Other.into())).collect().await.unwrap_err();
+        body_with_deadline(GRACE, |_| Err(io::ErrorKind::Other.into()))
+            .collect()
+            .await
+            .unwrap_err();
     }
 }

@@ -20,27 +20,27 @@ const FORM: &str = "2-";
 /// The number of changes alone is not enough: it would repeat after a restore from a backup, with
 /// other scores. The digest covers it, and everything else that the replicas of a board must agree
 /// on.
-pub(crate) fn of_board(board: Board<'_>) -> HeaderValue {
-    of_digest(board.digest())
+pub(crate) fn for_board(board: Board<'_>) -> HeaderValue {
+    from_digest(board.digest())
 }
 
 /// The tag of all responses about all boards.
-pub(crate) fn of_boards(leaderboard: &Leaderboard) -> HeaderValue {
-    of_digest(leaderboard.boards_digest())
+pub(crate) fn for_all_boards(leaderboard: &Leaderboard) -> HeaderValue {
+    from_digest(leaderboard.boards_digest())
 }
 
-fn of_digest(digest: Digest) -> HeaderValue {
-    tag(&format_args!("{FORM}{digest}"))
+fn from_digest(digest: Digest) -> HeaderValue {
+    strong_etag(&format_args!("{FORM}{digest}"))
 }
 
 /// A strong tag with these letters and digits.
-pub(crate) fn tag(text: &(impl Display + ?Sized)) -> HeaderValue {
+pub(crate) fn strong_etag(text: &(impl Display + ?Sized)) -> HeaderValue {
     HeaderValue::try_from(format!("\"{text}\"")).expect("letters and digits make a header")
 }
 
 /// The state in which the client wants a change, from the tags in `If-Match`. Weak tags, and those
 /// that no node has made, match no state (RFC 9110 §13.1.1).
-pub(crate) fn condition(headers: &HeaderMap) -> Result<Condition, Problem> {
+pub(crate) fn parse_if_match(headers: &HeaderMap) -> Result<Condition, Problem> {
     if !headers.contains_key(IF_MATCH) {
         return Ok(Condition::Always);
     }
@@ -49,15 +49,15 @@ pub(crate) fn condition(headers: &HeaderMap) -> Result<Condition, Problem> {
     if tags.contains(&"*") {
         return Ok(Condition::Exists);
     }
-    let digests: Vec<_> = tags.into_iter().filter_map(digest_in).collect();
+    let digests: Vec<_> = tags.into_iter().filter_map(parse_digest).collect();
     if digests.len() > DIGESTS_MAX {
         let detail = format!("If-Match has more than {DIGESTS_MAX} tags.");
-        return Err(Problem::refused(Code::InvalidHeader, detail));
+        return Err(Problem::client_error(Code::InvalidHeader, detail));
     }
     Ok(Condition::OneOf(digests))
 }
 
-fn digest_in(tag: &str) -> Option<Digest> {
+fn parse_digest(tag: &str) -> Option<Digest> {
     let digits = tag.strip_prefix('"')?.strip_suffix('"')?.strip_prefix(FORM)?;
     let number = u128::from_str_radix(digits, 16).ok()?;
     // Only this spelling of the number is a tag.
@@ -69,17 +69,17 @@ fn digest_in(tag: &str) -> Option<Digest> {
 pub(crate) struct IfNoneMatch(Vec<HeaderValue>);
 
 impl IfNoneMatch {
-    pub(crate) fn of(headers: &HeaderMap) -> Self {
+    pub(crate) fn from_headers(headers: &HeaderMap) -> Self {
         Self(headers.get_all(IF_NONE_MATCH).iter().cloned().collect())
     }
 
-    pub(crate) fn has(&self, tag: &HeaderValue) -> bool {
-        self.0.iter().any(|tags| has_tag(tags, tag))
+    pub(crate) fn matches(&self, tag: &HeaderValue) -> bool {
+        self.0.iter().any(|tags| list_contains_etag(tags, tag))
     }
 }
 
 /// Whether this list of tags contains the tag, weak or strong.
-fn has_tag(tags: &HeaderValue, tag: &HeaderValue) -> bool {
+fn list_contains_etag(tags: &HeaderValue, tag: &HeaderValue) -> bool {
     let (Ok(tags), Ok(tag)) = (tags.to_str(), tag.to_str()) else { return false };
     tags.split(',')
         .map(str::trim)
@@ -91,10 +91,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_strong_tags_of_a_state_are_a_condition() {
+    fn if_match_accepts_only_strong_digest_etags() {
         let condition = |lists: &[&str]| {
             let lists = lists.iter().map(|list| (IF_MATCH, HeaderValue::from_str(list).unwrap()));
-            condition(&lists.collect()).unwrap()
+            parse_if_match(&lists.collect()).unwrap()
         };
         let (one, two) = (Digest::of(1), Digest::of(0xab));
         let (first, second) = (format!("\"{}{one}\"", FORM), format!("\"{}{two}\"", FORM));
@@ -116,13 +116,13 @@ mod tests {
     }
 
     #[test]
-    fn a_tag_is_found_in_a_list() {
-        let tag = tag("a");
+    fn etag_list_matches_weak_strong_and_wildcard() {
+        let tag = strong_etag("a");
         for tags in ["\"a\"", "W/\"a\"", "\"b\", \"a\"", "\"b\",W/\"a\"", "*"] {
-            assert!(has_tag(&HeaderValue::from_str(tags).unwrap(), &tag), "{tags}");
+            assert!(list_contains_etag(&HeaderValue::from_str(tags).unwrap(), &tag), "{tags}");
         }
         for tags in ["\"b\"", "a", "", "\"b,a\""] {
-            assert!(!has_tag(&HeaderValue::from_str(tags).unwrap(), &tag), "{tags}");
+            assert!(!list_contains_etag(&HeaderValue::from_str(tags).unwrap(), &tag), "{tags}");
         }
     }
 }

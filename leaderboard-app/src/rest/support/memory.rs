@@ -78,7 +78,7 @@ impl Usage {
 
 /// The limit of this node, and how much of it is used.
 #[derive(Debug)]
-pub(crate) struct Memory {
+pub(crate) struct MemoryBudget {
     own_max: u64,
     /// The most bytes of commands in the log.
     log_bytes: u64,
@@ -91,12 +91,12 @@ pub(crate) struct Memory {
 }
 
 /// A write in progress, until it is dropped.
-pub(crate) struct Admitted<'a> {
-    memory: &'a Memory,
+pub(crate) struct Reservation<'a> {
+    memory: &'a MemoryBudget,
     bytes: u64,
 }
 
-impl Drop for Admitted<'_> {
+impl Drop for Reservation<'_> {
     fn drop(&mut self) {
         self.memory.pending.fetch_sub(self.bytes, Relaxed);
     }
@@ -104,21 +104,21 @@ impl Drop for Admitted<'_> {
 
 /// The memory that boards of this size need: a snapshot that is written or received can be a second
 /// copy, and a backup a third.
-const fn with_copies(bytes: u64) -> u64 {
+const fn bytes_with_copies(bytes: u64) -> u64 {
     bytes * 3
 }
 
 /// The most bytes of log after the last snapshot, and before it, that fit a limit.
-const fn log_within(max: u64) -> (u64, u64) {
+const fn log_size_limits(max: u64) -> (u64, u64) {
     (max / 16 + 1, max / 32 + 1)
 }
 
-impl Memory {
+impl MemoryBudget {
     /// Takes the given limit or that of the system, shortens the log to fit it, and tells it to the
     /// other nodes.
-    pub(crate) fn fit(max: Option<u64>, raft: &mut NodeConfig) -> Self {
-        let own_max = max.unwrap_or_else(limit::of_system);
-        let (after, before) = log_within(own_max);
+    pub(crate) fn configure(max: Option<u64>, raft: &mut NodeConfig) -> Self {
+        let own_max = max.unwrap_or_else(limit::system_limit);
+        let (after, before) = log_size_limits(own_max);
         raft.snapshot_after_bytes = raft.snapshot_after_bytes.min(after);
         raft.snapshot_after_bytes_max = raft.snapshot_after_bytes_max.min(after);
         raft.trailing_bytes_max = raft.trailing_bytes_max.min(before);
@@ -137,57 +137,57 @@ impl Memory {
         }
     }
 
-    fn last(&self) -> MutexGuard<'_, (Usage, Footprint)> {
+    fn lock_measurement(&self) -> MutexGuard<'_, (Usage, Footprint)> {
         self.last.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The result of the last measurement.
     pub(crate) fn usage(&self) -> Usage {
-        self.last().0
+        self.lock_measurement().0
     }
 
     /// A slot for an import, until it is dropped.
-    pub(crate) fn import_slot(&self) -> Result<OwnedSemaphorePermit, Problem> {
+    pub(crate) fn acquire_import_slot(&self) -> Result<OwnedSemaphorePermit, Problem> {
         Arc::clone(&self.imports).try_acquire_owned().map_err(|_| {
             let detail = "This node runs as many imports as its memory allows.";
-            Problem::try_again(Code::Overloaded, detail.to_owned())
+            Problem::retryable(Code::Overloaded, detail.to_owned())
         })
     }
 
     /// Whether old idempotency keys should go. That begins well before writes are refused.
-    fn is_short_for_keys(&self) -> bool {
-        let (usage, Footprint { keys, large_keys, .. }) = *self.last();
+    fn should_trim_keys(&self) -> bool {
+        let (usage, Footprint { keys, large_keys, .. }) = *self.lock_measurement();
         keys - large_keys > usage.max_bytes / 32 && usage.free_bytes() < usage.max_bytes / 8
     }
 
     /// Whether idempotency keys have taken the room of a copy of the boards. Those of large requests
     /// are never trimmed, so they stop only other large requests.
-    fn is_full_of_keys(&self, is_large: bool) -> bool {
-        let (Usage { used_bytes, max_bytes, .. }, footprint) = *self.last();
+    fn keys_exceed_budget(&self, is_large: bool) -> bool {
+        let (Usage { used_bytes, max_bytes, .. }, footprint) = *self.lock_measurement();
         let keys = footprint.keys - if is_large { 0 } else { footprint.large_keys };
         keys > max_bytes / 8 && used_bytes - footprint.boards >= max_bytes
     }
 
     /// Whether the free memory holds this many more copies of the boards.
-    pub(crate) fn has_room_for_copies(&self, copies: usize) -> bool {
-        let (usage, footprint) = *self.last();
+    pub(crate) fn can_fit_copies(&self, copies: usize) -> bool {
+        let (usage, footprint) = *self.lock_measurement();
         footprint.boards * copies as u64 <= usage.free_bytes()
     }
 }
 
 /// Records the size of the state.
-fn measured(api: &Api, footprint: Footprint) -> Usage {
+fn update_usage(api: &Api, footprint: Footprint) -> Usage {
     let (memory, members) = (&api.memory, api.raft.status().raft.membership);
     let notes = api.raft.addresses().into_iter();
     let others = notes.filter(|(id, _)| *id != api.node && members.contains(*id));
     let limits = others.filter_map(|(_, (_, note))| member_metadata::memory_max(&note));
     let max_bytes = limits.fold(memory.own_max, u64::min);
-    let (after, before) = log_within(max_bytes);
+    let (after, before) = log_size_limits(max_bytes);
     let log = memory.log_bytes.min(after + before) * 3 / 2;
     let base = BASE_BYTES.min(max_bytes / 2);
-    let used_bytes = base + log + with_copies(footprint.boards) + footprint.keys;
+    let used_bytes = base + log + bytes_with_copies(footprint.boards) + footprint.keys;
     let usage = Usage { used_bytes, max_bytes, full: used_bytes >= max_bytes };
-    *memory.last() = (usage, footprint);
+    *memory.lock_measurement() = (usage, footprint);
     let free = usage.free_bytes().saturating_sub(memory.pending.load(Relaxed));
     memory.credit.store(free / UNMEASURED_SHARE, Relaxed);
     usage
@@ -200,23 +200,26 @@ pub(crate) async fn admit<'a>(
     change: &Change<'_>,
     key: Option<&IdempotencyKey>,
     deadline: Deadline,
-) -> Result<Admitted<'a>, Problem> {
-    let (memory, bytes) = (&api.memory, with_copies(size_of_growth(change) as u64));
+) -> Result<Reservation<'a>, Problem> {
+    let (memory, bytes) = (&api.memory, bytes_with_copies(max_growth_bytes(change) as u64));
     let admitted = |bytes| {
         memory.pending.fetch_add(bytes, Relaxed);
-        Ok(Admitted { memory, bytes })
+        Ok(Reservation { memory, bytes })
     };
     if memory.credit.fetch_update(Relaxed, Relaxed, |left| left.checked_sub(bytes)).is_ok() {
         return admitted(bytes);
     }
     let read = async |consistency| {
-        api.raft.read_within(consistency, deadline.left()).await.map_err(Problem::of_read)
+        api.raft
+            .read_within(consistency, deadline.remaining())
+            .await
+            .map_err(Problem::from_read_error)
     };
     // Deletions go on under a key too.
     let adds_key =
         key.is_some() && matches!(change, Change::Submit { .. } | Change::SetScore { .. });
     let is_large = matches!(change, Change::Submit { scores, .. } if scores.len() > SMALL_MAX);
-    let lacks_room_for_key = || adds_key && memory.is_full_of_keys(is_large);
+    let lacks_room_for_key = || adds_key && memory.keys_exceed_budget(is_large);
     if memory.usage().full
         && !lacks_room_for_key()
         && read(Consistency::Stale).await?.growth_by(change) == Growth::None
@@ -229,14 +232,14 @@ pub(crate) async fn admit<'a>(
         if key.is_some_and(|key| state.keys().knows(key)) {
             return admitted(0);
         }
-        let (usage, last) = *memory.last();
+        let (usage, last) = *memory.lock_measurement();
         let is_costly = usage.full && state.boards().nth(MEASURED_BOARDS_MAX).is_some();
         (state.growth_by(change), if is_costly { last } else { state.footprint() })
     };
-    let usage = measured(api, footprint);
+    let usage = update_usage(api, footprint);
     let fits = usage.admits(growth, memory.pending.load(Relaxed));
     let (what, advice) = if !fits
-        && (footprint.keys <= with_copies(footprint.boards) || !memory.is_short_for_keys())
+        && (footprint.keys <= bytes_with_copies(footprint.boards) || !memory.should_trim_keys())
     {
         let has_many_keys = footprint.keys > usage.max_bytes / 8;
         (if has_many_keys { "boards and idempotency keys" } else { "boards" }, "Delete a board")
@@ -252,11 +255,11 @@ pub(crate) async fn admit<'a>(
          raise `--memory-max`.",
         usage.max_bytes >> 20
     );
-    Err(Problem::refused(Code::MemoryFull, detail))
+    Err(Problem::client_error(Code::MemoryFull, detail))
 }
 
 /// The memory that a change takes if all that it names is new.
-fn size_of_growth(change: &Change<'_>) -> usize {
+fn max_growth_bytes(change: &Change<'_>) -> usize {
     let scores = match change {
         Change::Submit { scores, .. } => &scores[..],
         Change::SetScore { score, .. } => std::slice::from_ref(score),
@@ -267,14 +270,14 @@ fn size_of_growth(change: &Change<'_>) -> usize {
 }
 
 /// Measures the state regularly, reports the result and has old keys trimmed, until the node stops.
-pub(crate) async fn watch(api: Arc<Api>) {
-    describe();
+pub(crate) async fn monitor(api: Arc<Api>) {
+    describe_metrics();
     let (mut stopping, mut was_full) = (api.stopping.subscribe(), false);
-    let mut ages = keys::Ages::default();
+    let mut ages = keys::EntryAges::default();
     loop {
         let state = api.raft.read_within(Consistency::Stale, INTERVAL).await;
         if let Ok((footprint, applied)) = state.map(|state| (state.footprint(), state.applied())) {
-            let Usage { used_bytes, max_bytes, full } = measured(&api, footprint);
+            let Usage { used_bytes, max_bytes, full } = update_usage(&api, footprint);
             metrics::gauge!("leaderboard_memory_used_bytes").set(used_bytes as f64);
             metrics::gauge!("leaderboard_memory_max_bytes").set(max_bytes as f64);
             metrics::gauge!("leaderboard_memory_full").set(u8::from(full));
@@ -291,7 +294,7 @@ pub(crate) async fn watch(api: Arc<Api>) {
                 }
                 _ => {}
             }
-            if let Some(old) = ages.see(Instant::now(), applied.index) {
+            if let Some(old) = ages.observe(Instant::now(), applied.index) {
                 keys::trim(&api, old).await;
             }
         }
@@ -301,7 +304,7 @@ pub(crate) async fn watch(api: Arc<Api>) {
     }
 }
 
-fn describe() {
+fn describe_metrics() {
     static ONCE: Once = Once::new();
     ONCE.call_once(|| {
         metrics::describe_gauge!(
@@ -329,33 +332,40 @@ mod tests {
 
     use super::*;
 
-    fn memory(max: u64) -> Memory {
+    fn budget_with_limit(max: u64) -> MemoryBudget {
         let (id, listen) = (NodeId::new(1).unwrap(), "127.0.0.1:0".parse().unwrap());
-        Memory::fit(Some(max), &mut NodeConfig::new("c", id, "unused", listen, BTreeMap::new()))
+        MemoryBudget::configure(
+            Some(max),
+            &mut NodeConfig::new("c", id, "unused", listen, BTreeMap::new()),
+        )
     }
 
     #[test]
-    fn imports_at_once_follow_the_limit() {
+    fn concurrent_import_slots_scale_with_memory_limit() {
         for (max, count) in [(200 << 20, 1), (1 << 30, 4), (u64::MAX, 8)] {
-            let memory = memory(max);
-            let slots: Vec<_> = (0..count).map(|_| memory.import_slot().unwrap()).collect();
-            assert_eq!(memory.import_slot().unwrap_err().parts().0, Code::Overloaded);
+            let memory = budget_with_limit(max);
+            let slots: Vec<_> = (0..count).map(|_| memory.acquire_import_slot().unwrap()).collect();
+            assert_eq!(
+                memory.acquire_import_slot().unwrap_err().code_and_detail().0,
+                Code::Overloaded
+            );
             drop(slots);
-            assert!(memory.import_slot().is_ok());
+            assert!(memory.acquire_import_slot().is_ok());
         }
     }
 
     #[test]
-    fn keys_that_stop_small_updates_are_trimmed_and_none_without_pressure() {
-        let memory = memory(200);
+    fn idempotency_keys_are_trimmed_only_under_memory_pressure() {
+        let memory = budget_with_limit(200);
         for (boards, small, large_keys) in
             (0..60).flat_map(|b| (0..200).flat_map(move |s| [0, 20, 64].map(|l| (b, s, l))))
         {
             let footprint = Footprint { boards, keys: small + large_keys, large_keys };
-            let used_bytes = 76 + with_copies(boards) + footprint.keys;
-            *memory.last() = (Usage { used_bytes, max_bytes: 200, full: false }, footprint);
-            assert!(!memory.is_full_of_keys(false) || memory.is_short_for_keys());
-            assert!(!memory.is_short_for_keys() || used_bytes > 175 && small > 6);
+            let used_bytes = 76 + bytes_with_copies(boards) + footprint.keys;
+            *memory.lock_measurement() =
+                (Usage { used_bytes, max_bytes: 200, full: false }, footprint);
+            assert!(!memory.keys_exceed_budget(false) || memory.should_trim_keys());
+            assert!(!memory.should_trim_keys() || used_bytes > 175 && small > 6);
         }
     }
 }

@@ -21,18 +21,18 @@ const CROSS_ORIGIN_OPENER_POLICY: HeaderName =
 
 /// Adds a route for each file.
 pub(crate) fn routes(routes: Routes) -> Routes {
-    FILES
-        .iter()
-        .fold(routes, |routes, file| routes.file(file.path, served(file.media_type, file.content)))
+    FILES.iter().fold(routes, |routes, file| {
+        routes.file_route(file.path, file_handler(file.media_type, file.content))
+    })
 }
 
 /// Responds with a file.
-pub(crate) fn served(
+pub(crate) fn file_handler(
     media_type: &'static str,
     content: &'static [u8],
 ) -> impl Fn(&Request) -> Response + Send + Sync + 'static {
-    let tag = etag::tag(&format!("{:032x}", xxh3_128(content)));
-    move |request| file(media_type, content, &tag, request.headers())
+    let tag = etag::strong_etag(&format!("{:032x}", xxh3_128(content)));
+    move |request| file_response(media_type, content, &tag, request.headers())
 }
 
 pub(crate) fn describe(document: &mut Document) {
@@ -46,18 +46,18 @@ pub(crate) fn describe(document: &mut Document) {
         ("/docs/protection.md", MARKDOWN, "docsProtection", "Security"),
         ("/docs/stream.md", MARKDOWN, "docsStream", "Event streams"),
     ] {
-        document.file(path, id, summary).file(media_type);
+        document.file_operation(path, id, summary).file_response(media_type);
     }
 }
 
 /// The file, or 304 if the browser has this very content.
-fn file(
+fn file_response(
     media_type: &'static str,
     content: &'static [u8],
     tag: &HeaderValue,
     asked: &HeaderMap,
 ) -> Response {
-    let known = IfNoneMatch::of(asked).has(tag);
+    let known = IfNoneMatch::from_headers(asked).matches(tag);
     let body = if known { Body::empty() } else { Body::from(Bytes::from_static(content)) };
     let mut response = Response::new(body);
     if known {

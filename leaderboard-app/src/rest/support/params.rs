@@ -18,7 +18,7 @@ use super::problem::{Code, Problem};
 
 mod nested;
 
-use leaderboard_app_http::integer::{self, NotWhole};
+use leaderboard_app_http::integer::{self, IntegerError};
 
 /// The parameters of a request, out of those that it may have.
 #[derive(Debug)]
@@ -47,7 +47,7 @@ enum Value {
 
 impl Value {
     /// From a JSON value; `None` if it is a string with escapes that stand for no character.
-    fn of_json(text: &str) -> Option<Self> {
+    fn from_json(text: &str) -> Option<Self> {
         Some(match text.as_bytes().first() {
             Some(b'"') => Self::String(serde_json::from_str(text).ok()?),
             Some(b'-' | b'0'..=b'9') => Self::Number(text.to_owned()),
@@ -77,15 +77,15 @@ impl Value {
 impl Params {
     /// No parameters yet; these names are allowed.
     pub(crate) fn new(allowed: &'static [&'static str]) -> Self {
-        Self::within(String::new(), allowed)
+        Self::with_prefix(String::new(), allowed)
     }
 
-    fn within(within: String, allowed: &'static [&'static str]) -> Self {
+    fn with_prefix(within: String, allowed: &'static [&'static str]) -> Self {
         Self { within, allowed, given: allowed.iter().map(|_| None).collect() }
     }
 
     /// The parameters of a read, which has only a query.
-    pub(crate) fn of_query(
+    pub(crate) fn from_query(
         query: Option<&str>,
         allowed: &'static [&'static str],
     ) -> Result<Self, Problem> {
@@ -101,11 +101,12 @@ impl Params {
 
     /// Adds a body of `application/x-www-form-urlencoded`.
     pub(crate) fn add_form(&mut self, body: &[u8]) -> Result<(), Problem> {
-        let form = std::str::from_utf8(body)
-            .map_err(|_| Problem::refused(Code::MalformedParameters, "The form is not UTF-8."))?;
+        let form = std::str::from_utf8(body).map_err(|_| {
+            Problem::client_error(Code::MalformedParameters, "The form is not UTF-8.")
+        })?;
         if form.trim_start().starts_with('{') {
             // `curl -d '{…}'` sends this: the most likely mistake, and a puzzling one.
-            return Err(Problem::refused(
+            return Err(Problem::client_error(
                 Code::MalformedParameters,
                 "The body looks like JSON but is declared as a form; send the header \
                  `Content-Type: application/json` with it.",
@@ -117,8 +118,8 @@ impl Params {
     fn add_pairs(&mut self, text: &str, place: &str) -> Result<(), Problem> {
         for pair in text.split('&').filter(|pair| !pair.is_empty()) {
             let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
-            let name = decode(name, place)?;
-            let value = decode(value, place)?;
+            let name = percent_decode(name, place)?;
+            let value = percent_decode(value, place)?;
             self.add(&name, Value::Text(value.into_owned()))?;
         }
         Ok(())
@@ -128,17 +129,17 @@ impl Params {
     pub(crate) fn add_json(&mut self, body: &[u8]) -> Result<(), Problem> {
         let mut refusal = None;
         let mut json = serde_json::Deserializer::from_slice(body);
-        let read = Members { params: self, refusal: &mut refusal }
+        let read = ObjectVisitor { params: self, refusal: &mut refusal }
             .deserialize(&mut json)
             .and_then(|()| json.end());
         match (refusal, read) {
             (Some(problem), _) => Err(problem),
             (None, Ok(())) => Ok(()),
-            (None, Err(error)) if error.is_data() => Err(Problem::refused(
+            (None, Err(error)) if error.is_data() => Err(Problem::client_error(
                 Code::WrongType,
                 "The body must be a JSON object, as in {\"player\":\"alice\",\"score\":10}.",
             )),
-            (None, Err(error)) => Err(Problem::refused(
+            (None, Err(error)) => Err(Problem::client_error(
                 Code::MalformedJson,
                 format!("The body is not valid JSON: {error}."),
             )),
@@ -147,18 +148,18 @@ impl Params {
 
     fn add(&mut self, name: &str, value: Value) -> Result<(), Problem> {
         let Some(at) = self.allowed.iter().position(|allowed| *allowed == name) else {
-            return Err(Problem::refused(
+            return Err(Problem::client_error(
                 Code::UnknownParameter,
                 format!(
                     "`{}{}` is not known here; {}.",
                     self.within,
-                    shortened(name),
-                    self.known()
+                    truncate_for_error(name),
+                    self.allowed_names_hint()
                 ),
             ));
         };
         if self.given[at].is_some() {
-            return Err(Problem::refused(
+            return Err(Problem::client_error(
                 Code::DuplicateParameter,
                 format!("`{}{name}` is given more than once.", self.within),
             ));
@@ -167,7 +168,7 @@ impl Params {
         Ok(())
     }
 
-    fn known(&self) -> String {
+    fn allowed_names_hint(&self) -> String {
         match self.allowed {
             [] => "nothing is".to_owned(),
             names => format!("known are: {}", names.join(", ")),
@@ -176,15 +177,15 @@ impl Params {
 
     /// Whether this parameter was given.
     pub(crate) fn has(&self, name: &str) -> bool {
-        self.place(name).is_some_and(|at| self.given[at].is_some())
+        self.index_of(name).is_some_and(|at| self.given[at].is_some())
     }
 
-    fn place(&self, name: &str) -> Option<usize> {
+    fn index_of(&self, name: &str) -> Option<usize> {
         self.allowed.iter().position(|allowed| *allowed == name)
     }
 
     fn take(&mut self, name: &str) -> Option<Value> {
-        self.place(name).and_then(|at| self.given[at].take())
+        self.index_of(name).and_then(|at| self.given[at].take())
     }
 
     /// A text, if it was given.
@@ -213,19 +214,21 @@ impl Params {
     ) -> Result<Option<i64>, Problem> {
         let Some(given) = self.take(name) else { return Ok(None) };
         let number = match &given {
-            Value::Number(text) => integer::whole(text),
+            Value::Number(text) => integer::parse_integer(text),
             // In a query or a form, people write it: a point may separate thousands there.
-            Value::Text(text) if !text.contains(['.', 'e', 'E']) => integer::whole(text),
-            _ => Err(NotWhole::NoNumber),
+            Value::Text(text) if !text.contains(['.', 'e', 'E']) => integer::parse_integer(text),
+            _ => Err(IntegerError::NotANumber),
         };
         let number = match number {
             Ok(number) => number,
-            Err(NotWhole::NoNumber) => {
+            Err(IntegerError::NotANumber) => {
                 return Err(self.wrong_type(name, "a whole number", &given));
             }
-            Err(NotWhole::Fraction) => {
+            Err(IntegerError::Fraction) => {
                 let problem = self.wrong_type(name, "a whole number", &given);
-                return Err(problem.and("Use a smaller unit, such as milliseconds for seconds."));
+                return Err(
+                    problem.append_detail("Use a smaller unit, such as milliseconds for seconds.")
+                );
             }
         };
         // A number that does not fit an `i64` is out of every range.
@@ -234,7 +237,7 @@ impl Params {
             None => {
                 let (within, start, end) = (&self.within, range.start(), range.end());
                 let detail = format!("`{within}{name}` must be between {start} and {end}.");
-                Err(Problem::refused(Code::OutOfRange, detail))
+                Err(Problem::client_error(Code::OutOfRange, detail))
             }
         }
     }
@@ -247,49 +250,49 @@ impl Params {
 
     /// A required parameter that must be a valid player name.
     pub(crate) fn player(&mut self, name: &str) -> Result<Player, Problem> {
-        let text = self.text(name)?.ok_or_else(|| self.missing(name))?;
-        player_called(&self.called(name), &text)
+        let text = self.text(name)?.ok_or_else(|| self.missing_error(name))?;
+        parse_player(&self.qualified_name(name), &text)
     }
 
     /// The name of a parameter in errors.
-    pub(crate) fn called(&self, name: &str) -> String {
+    pub(crate) fn qualified_name(&self, name: &str) -> String {
         format!("{}{name}", self.within)
     }
 
     /// The error for a required parameter that is missing.
-    pub(crate) fn missing(&self, name: &str) -> Problem {
+    pub(crate) fn missing_error(&self, name: &str) -> Problem {
         let detail = format!("`{}{name}` is missing.", self.within);
-        Problem::refused(Code::MissingParameter, detail)
+        Problem::client_error(Code::MissingParameter, detail)
     }
 
     fn wrong_type(&self, name: &str, wanted: &str, given: &Value) -> Problem {
-        wrong_type(&self.called(name), wanted, given)
+        wrong_type(&self.qualified_name(name), wanted, given)
     }
 }
 
-fn no_string(name: &str) -> Problem {
-    let detail = format!("`{}` is not a valid JSON string.", shortened(name));
-    Problem::refused(Code::MalformedJson, detail)
+fn invalid_json_string(name: &str) -> Problem {
+    let detail = format!("`{}` is not a valid JSON string.", truncate_for_error(name));
+    Problem::client_error(Code::MalformedJson, detail)
 }
 
 /// Checks the name of a player; `called` is the parameter's name in errors.
-pub(crate) fn player_called(called: &str, name: &str) -> Result<Player, Problem> {
+pub(crate) fn parse_player(called: &str, name: &str) -> Result<Player, Problem> {
     Player::new(name)
-        .map_err(|error| Problem::refused(Code::InvalidName, format!("`{called}` {error}.")))
+        .map_err(|error| Problem::client_error(Code::InvalidName, format!("`{called}` {error}.")))
 }
 
 fn wrong_type(name: &str, wanted: &str, given: &Value) -> Problem {
     let detail = match given {
         Value::Text(text) | Value::Number(text) => {
-            format!("`{name}` must be {wanted}, not `{}`.", shortened(text))
+            format!("`{name}` must be {wanted}, not `{}`.", truncate_for_error(text))
         }
         other => format!("`{name}` must be {wanted}, not {}.", other.type_name()),
     };
-    Problem::refused(Code::WrongType, detail)
+    Problem::client_error(Code::WrongType, detail)
 }
 
 /// Shortens a client's text for an error, so that it can still be recognised.
-fn shortened(text: &str) -> Cow<'_, str> {
+fn truncate_for_error(text: &str) -> Cow<'_, str> {
     match text.char_indices().nth(40) {
         Some((end, _)) => format!("{}…", &text[..end]).into(),
         None => text.into(),
@@ -298,11 +301,11 @@ fn shortened(text: &str) -> Cow<'_, str> {
 
 /// Decodes `+` and `%xx`, and refuses invalid UTF-8: replacement characters could make two players
 /// one.
-fn decode<'a>(text: &'a str, place: &str) -> Result<Cow<'a, str>, Problem> {
+fn percent_decode<'a>(text: &'a str, place: &str) -> Result<Cow<'a, str>, Problem> {
     let malformed = |what: &str| {
-        Problem::refused(
+        Problem::client_error(
             Code::MalformedParameters,
-            format!("The {place} has {what} in `{}`.", shortened(text)),
+            format!("The {place} has {what} in `{}`.", truncate_for_error(text)),
         )
     };
     let stray = |(_, rest): (usize, &str)| {
@@ -323,13 +326,13 @@ fn decode<'a>(text: &'a str, place: &str) -> Result<Cow<'a, str>, Problem> {
 }
 
 /// Reads a JSON object member by member into [`Params`].
-struct Members<'a> {
+struct ObjectVisitor<'a> {
     params: &'a mut Params,
     /// The problem with a member, if the JSON itself is valid.
     refusal: &'a mut Option<Problem>,
 }
 
-impl<'de> DeserializeSeed<'de> for Members<'_> {
+impl<'de> DeserializeSeed<'de> for ObjectVisitor<'_> {
     type Value = ();
 
     fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<(), D::Error> {
@@ -337,7 +340,7 @@ impl<'de> DeserializeSeed<'de> for Members<'_> {
     }
 }
 
-impl<'de> Visitor<'de> for Members<'_> {
+impl<'de> Visitor<'de> for ObjectVisitor<'_> {
     type Value = ();
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -348,8 +351,8 @@ impl<'de> Visitor<'de> for Members<'_> {
         while let Some(name) = map.next_key::<Cow<'de, str>>()? {
             let raw: &RawValue = map.next_value()?;
             // Invalid escapes are found only here.
-            let value = Value::of_json(raw.get())
-                .ok_or_else(|| no_string(&format!("{}{name}", self.params.within)));
+            let value = Value::from_json(raw.get())
+                .ok_or_else(|| invalid_json_string(&format!("{}{name}", self.params.within)));
             let added = value.and_then(|value| self.params.add(&name, value));
             if let Err(problem) = added {
                 *self.refusal = Some(problem);

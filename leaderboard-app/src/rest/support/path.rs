@@ -41,7 +41,7 @@ fn take_player(uri: &mut Uri) -> Result<Option<Player>, Problem> {
     if own.is_empty() {
         return Ok(None);
     }
-    let player = Params::of_query(Some(&own.join("&")), &["player"])?.player("player")?;
+    let player = Params::from_query(Some(&own.join("&")), &["player"])?.player("player")?;
     let joint = if others.is_empty() { "" } else { "?" };
     let rest = format!("{}{joint}{}", uri.path(), others.join("&"));
     *uri = Uri::try_from(rest).expect("a part of a valid address is valid");
@@ -55,9 +55,9 @@ fn segment<T>(
 ) -> Result<T, Problem> {
     let text = routes::segment(request.uri().path(), name).expect("the pattern of the path has it");
     let text = percent_decode_str(text).decode_utf8().map_err(|_| {
-        Problem::refused(Code::MalformedParameters, "The path has a name that is not UTF-8.")
+        Problem::client_error(Code::MalformedParameters, "The path has a name that is not UTF-8.")
     })?;
     read(&text).map_err(|error| {
-        Problem::refused(Code::InvalidName, format!("The {name} in the path {error}."))
+        Problem::client_error(Code::InvalidName, format!("The {name} in the path {error}."))
     })
 }

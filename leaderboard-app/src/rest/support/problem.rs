@@ -6,7 +6,7 @@ use leaderboard_app_http::connection::framing::FramingError;
 use leaderboard_app_http::headers::{CONSISTENCY, IDEMPOTENCY_RECORDED};
 use leaderboard_app_http::problem;
 pub(crate) use leaderboard_app_http::problem::{Code, Outcome, Retry};
-use leaderboard_app_http::protection::Denied;
+use leaderboard_app_http::protection::Denial;
 use raft_grpc::{LogPosition, NodeId, NotApplied, ProposeError, ReadError};
 
 use super::consistency::Level;
@@ -27,12 +27,12 @@ pub(crate) struct Problem {
     /// The refusal is recorded under the idempotency key, so it holds for all copies of the request.
     recorded: bool,
     /// Why the guard denied the request, if it did.
-    denied: Option<Denied>,
+    denied: Option<Denial>,
 }
 
 impl Problem {
     /// The client's mistake: nothing happened, and the same request would fail again.
-    pub(crate) fn refused(code: Code, detail: impl Into<String>) -> Self {
+    pub(crate) fn client_error(code: Code, detail: impl Into<String>) -> Self {
         Self {
             code,
             detail: detail.into(),
@@ -47,26 +47,26 @@ impl Problem {
     }
 
     pub(crate) fn unknown_path() -> Self {
-        Self::refused(Code::UnknownPath, "This path does not exist.")
+        Self::client_error(Code::UnknownPath, "This path does not exist.")
     }
 
     /// A request that can be parsed in more than one way.
-    pub(crate) fn of_framing(refusal: FramingError) -> Self {
-        Self::refused(refusal.code(), format!("{}.", sentence(&refusal)))
+    pub(crate) fn from_framing_error(refusal: FramingError) -> Self {
+        Self::client_error(refusal.code(), format!("{}.", to_sentence(&refusal)))
     }
 
     /// A request that the guard denied.
-    pub(crate) fn denied(why: Denied) -> Self {
+    pub(crate) fn denied(why: Denial) -> Self {
         let problem = match why {
-            Denied::TooMany(_) => Self::try_again(why.code(), why.detail()),
-            _ => Self::refused(why.code(), why.detail()),
+            Denial::RateLimited(_) => Self::retryable(why.code(), why.detail()),
+            _ => Self::client_error(why.code(), why.detail()),
         };
         Self { denied: Some(why), ..problem }
     }
 
     /// Nothing happened, and the same request may succeed another time.
-    pub(crate) fn try_again(code: Code, detail: impl Into<String>) -> Self {
-        Self { retry: Retry::Safe, ..Self::refused(code, detail) }
+    pub(crate) fn retryable(code: Code, detail: impl Into<String>) -> Self {
+        Self { retry: Retry::Safe, ..Self::client_error(code, detail) }
     }
 
     /// The same, refused by the state right after the entry at `position`.
@@ -82,12 +82,12 @@ impl Problem {
     }
 
     /// The same, refused because of the state that was read.
-    pub(crate) fn seen_at(self, position: LogPosition, level: Level) -> Self {
+    pub(crate) fn read_at(self, position: LogPosition, level: Level) -> Self {
         Self { position: Some(position), level, ..self }
     }
 
     /// A write with an unknown outcome.
-    pub(crate) fn unknown(code: Code, why: &str, has_key: bool) -> Self {
+    pub(crate) fn unknown_outcome(code: Code, why: &str, has_key: bool) -> Self {
         let (retry, advice) = if has_key {
             (Retry::SameKeyOnly, "send it again with the same Idempotency-Key")
         } else {
@@ -98,34 +98,34 @@ impl Problem {
             )
         };
         let detail = format!("{why}. It may have been applied, or may yet be: {advice}.");
-        Self { outcome: Outcome::Unknown, retry, ..Self::refused(code, detail) }
+        Self { outcome: Outcome::Unknown, retry, ..Self::client_error(code, detail) }
     }
 
     /// An operator's request with an unknown outcome. No program repeats it automatically: the
     /// operators may want something else by now.
-    pub(crate) fn order_unknown(code: Code, detail: impl Into<String>) -> Self {
-        Self { outcome: Outcome::Unknown, ..Self::refused(code, detail) }
+    pub(crate) fn unknown_admin_outcome(code: Code, detail: impl Into<String>) -> Self {
+        Self { outcome: Outcome::Unknown, ..Self::client_error(code, detail) }
     }
 
     /// The same problem, after a first part of the request was done.
-    pub(crate) fn half_way(self, done: &str) -> Self {
+    pub(crate) fn with_partial_progress(self, done: &str) -> Self {
         let detail = format!("{done} {}", self.detail);
         Self { outcome: Outcome::Unknown, retry: Retry::Never, detail, ..self }
     }
 
     /// The same, with one more sentence in its explanation.
-    pub(crate) fn and(self, sentence: &str) -> Self {
+    pub(crate) fn append_detail(self, sentence: &str) -> Self {
         let detail = format!("{} {sentence}", self.detail);
         Self { detail, ..self }
     }
 
     /// Code and detail, for a problem that is part of a successful response.
-    pub(crate) fn parts(&self) -> (Code, &str) {
+    pub(crate) fn code_and_detail(&self) -> (Code, &str) {
         (self.code, &self.detail)
     }
 
     /// Why a write has no reply. `has_key` is true if the client sent an `Idempotency-Key`.
-    pub(crate) fn of_write(error: &ProposeError, has_key: bool) -> Self {
+    pub(crate) fn from_write_error(error: &ProposeError, has_key: bool) -> Self {
         use raft_grpc::Unknown;
         match error {
             ProposeError::NotApplied(refusal) => {
@@ -145,21 +145,23 @@ impl Problem {
                 let detail = format!("Nothing was added: {refusal}.");
                 // These would be refused again.
                 match code {
-                    Code::BodyTooLarge | Code::NodesDiffer => Self::refused(code, detail),
-                    _ => Self::try_again(code, detail),
+                    Code::BodyTooLarge | Code::NodesDiffer => Self::client_error(code, detail),
+                    _ => Self::retryable(code, detail),
                 }
             }
             ProposeError::Unknown(why @ Unknown::Timeout) => {
-                Self::unknown(Code::DeadlinePassed, &sentence(why), has_key)
+                Self::unknown_outcome(Code::DeadlinePassed, &to_sentence(why), has_key)
             }
-            ProposeError::Unknown(why) => Self::unknown(Code::Interrupted, &sentence(why), has_key),
+            ProposeError::Unknown(why) => {
+                Self::unknown_outcome(Code::Interrupted, &to_sentence(why), has_key)
+            }
             // With an unknown error, the outcome is unknown too.
-            other => Self::unknown(Code::Interrupted, &sentence(other), has_key),
+            other => Self::unknown_outcome(Code::Interrupted, &to_sentence(other), has_key),
         }
     }
 
     /// Why a read was not served.
-    pub(crate) fn of_read(error: ReadError) -> Self {
+    pub(crate) fn from_read_error(error: ReadError) -> Self {
         let code = match error {
             ReadError::NoLeader => Code::NoLeader,
             ReadError::NotAMember => Code::NotAMember,
@@ -169,7 +171,7 @@ impl Problem {
             // `Busy`, and any future reason to refuse a request immediately.
             _ => Code::Overloaded,
         };
-        Self::try_again(code, format!("The read was not served: {error}."))
+        Self::retryable(code, format!("The read was not served: {error}."))
     }
 
     /// The reply to a write cannot be decoded. The write was applied all the same.
@@ -178,19 +180,19 @@ impl Problem {
         has_key: bool,
     ) -> Self {
         let why = format!("This node does not understand the leader's answer ({error})");
-        Self::unknown(Code::Internal, &why, has_key)
+        Self::unknown_outcome(Code::Internal, &why, has_key)
     }
 
     /// The complete response. `leader` is the leader, as far as this node knows.
     pub(crate) fn render(&self, leader: Option<NodeId>) -> Response {
         let (advice, leader) = ((self.outcome, self.retry), leader.map(NodeId::get));
         let mut response = problem::response(self.code, &self.detail, advice, leader);
-        if let Some((name, value)) = self.denied.map(Denied::header) {
+        if let Some((name, value)) = self.denied.map(Denial::header) {
             response.headers_mut().insert(name, value);
         }
         if let Some(position) = self.position {
-            super::response::reflects(&mut response, position);
-            response.headers_mut().insert(CONSISTENCY, self.level.header());
+            super::response::set_position_headers(&mut response, position);
+            response.headers_mut().insert(CONSISTENCY, self.level.header_value());
         }
         if self.recorded {
             response.headers_mut().insert(IDEMPOTENCY_RECORDED, HeaderValue::from_static("true"));
@@ -203,7 +205,7 @@ impl Problem {
 }
 
 /// Makes a message of the library the start of a sentence. The name of a node stays as it is.
-pub(crate) fn sentence(message: &dyn std::fmt::Display) -> String {
+pub(crate) fn to_sentence(message: &dyn std::fmt::Display) -> String {
     let message = message.to_string();
     let mut characters = message.chars();
     match (characters.next(), characters.clone().next()) {
@@ -221,21 +223,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_retry_is_called_safe_only_when_it_is() {
+    fn retry_advice_matches_write_outcome() {
         let timeout = ProposeError::Unknown(Unknown::Timeout);
-        let with_key = Problem::of_write(&timeout, true);
+        let with_key = Problem::from_write_error(&timeout, true);
         assert_eq!((with_key.outcome, with_key.retry), (Outcome::Unknown, Retry::SameKeyOnly));
-        let without = Problem::of_write(&timeout, false);
+        let without = Problem::from_write_error(&timeout, false);
         assert_eq!((without.outcome, without.retry), (Outcome::Unknown, Retry::Never));
         assert_eq!(without.render(None).status(), StatusCode::GATEWAY_TIMEOUT);
         for unknown in [Unknown::ConnectionLost, Unknown::LeadershipLost, Unknown::ShuttingDown] {
-            let problem = Problem::of_write(&ProposeError::Unknown(unknown), true);
+            let problem = Problem::from_write_error(&ProposeError::Unknown(unknown), true);
             assert_eq!((problem.code, problem.outcome), (Code::Interrupted, Outcome::Unknown));
         }
         for refusal in
             [NotApplied::NoLeader, NotApplied::Busy, NotApplied::DiskFull, NotApplied::Superseded]
         {
-            let problem = Problem::of_write(&ProposeError::NotApplied(refusal), false);
+            let problem = Problem::from_write_error(&ProposeError::NotApplied(refusal), false);
             assert_eq!((problem.outcome, problem.retry), (Outcome::NotApplied, Retry::Safe));
             assert_eq!(problem.render(None).status(), StatusCode::SERVICE_UNAVAILABLE);
         }
@@ -243,10 +245,10 @@ mod tests {
             (NotApplied::UnknownCommand, StatusCode::NOT_IMPLEMENTED),
             (NotApplied::TooLarge { bytes: 2, max: 1 }, StatusCode::PAYLOAD_TOO_LARGE),
         ] {
-            let problem = Problem::of_write(&ProposeError::NotApplied(refusal), true);
+            let problem = Problem::from_write_error(&ProposeError::NotApplied(refusal), true);
             assert_eq!((problem.outcome, problem.retry), (Outcome::NotApplied, Retry::Never));
             assert_eq!(problem.render(None).status(), status);
         }
-        assert_eq!(Problem::of_read(ReadError::Timeout).retry, Retry::Safe);
+        assert_eq!(Problem::from_read_error(ReadError::Timeout).retry, Retry::Safe);
     }
 }

@@ -18,32 +18,32 @@ use super::etag;
 use super::etag::IfNoneMatch;
 use super::params::Params;
 use super::problem::{Code, Problem};
-use super::request::{Deadline, single};
-use super::response::reflects;
+use super::request::{Deadline, single_header};
+use super::response::set_position_headers;
 
 /// The parameter that names a level; all reads of boards allow it.
 pub(crate) const PARAMETER: &str = "consistency";
 
 /// Parses the parameter `consistency` or the header `Consistency`; if both are given, they must
 /// agree.
-fn level_of(headers: &HeaderMap, params: &mut Params) -> Result<Level, Problem> {
+fn parse_level(headers: &HeaderMap, params: &mut Params) -> Result<Level, Problem> {
     let wrong = |place: &str, code| {
         let names = Level::ALL.map(Level::name).join(", ");
-        Problem::refused(code, format!("{place} must be one of: {names}."))
+        Problem::client_error(code, format!("{place} must be one of: {names}."))
     };
-    let header = single(headers, &CONSISTENCY)?.map(|name| {
-        Level::named(name).ok_or_else(|| wrong("The header Consistency", Code::InvalidHeader))
+    let header = single_header(headers, &CONSISTENCY)?.map(|name| {
+        Level::from_name(name).ok_or_else(|| wrong("The header Consistency", Code::InvalidHeader))
     });
-    let parameter = params
-        .text(PARAMETER)?
-        .map(|name| Level::named(&name).ok_or_else(|| wrong("`consistency`", Code::OutOfRange)));
+    let parameter = params.text(PARAMETER)?.map(|name| {
+        Level::from_name(&name).ok_or_else(|| wrong("`consistency`", Code::OutOfRange))
+    });
     match (header.transpose()?, parameter.transpose()?) {
         (Some(header), Some(parameter)) if header != parameter => {
             let (header, parameter) = (header.name(), parameter.name());
             let detail = format!(
                 "The header Consistency says {header}, the parameter `consistency` {parameter}."
             );
-            Err(Problem::refused(Code::ConflictingParameters, detail))
+            Err(Problem::client_error(Code::ConflictingParameters, detail))
         }
         (header, parameter) => Ok(header.or(parameter).unwrap_or_default()),
     }
@@ -51,24 +51,24 @@ fn level_of(headers: &HeaderMap, params: &mut Params) -> Result<Level, Problem> 
 
 /// An index that the answer must reflect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Least {
+struct MinIndex {
     index: LogIndex,
     /// The cluster has reported this index, so its newest state includes it. If it does not, the
     /// index is from an earlier history of the cluster, and waiting for it would be useless.
     seen: bool,
 }
 
-impl Least {
+impl MinIndex {
     /// Parses the header `Raft-Min-Index`: `7`, or `7;seen`.
-    fn of(headers: &HeaderMap) -> Result<Option<Self>, Problem> {
-        let Some(text) = single(headers, &RAFT_MIN_INDEX)? else { return Ok(None) };
+    fn from_headers(headers: &HeaderMap) -> Result<Option<Self>, Problem> {
+        let Some(text) = single_header(headers, &RAFT_MIN_INDEX)? else { return Ok(None) };
         let (digits, seen) = match text.strip_suffix(";seen") {
             Some(digits) => (digits, true),
             None => (text, false),
         };
         let index = digits.bytes().all(|byte| byte.is_ascii_digit()).then(|| digits.parse().ok());
         let Some(index) = index.flatten() else {
-            return Err(Problem::refused(
+            return Err(Problem::client_error(
                 Code::InvalidHeader,
                 "Raft-Min-Index must be a log index, as in the header Raft-Index of an answer; \
                  `;seen` may follow.",
@@ -79,33 +79,33 @@ impl Least {
 }
 
 /// The index that the response must reflect, if the request sets one.
-pub(crate) fn least_index(headers: &HeaderMap) -> Result<Option<LogIndex>, Problem> {
-    Ok(Least::of(headers)?.map(|least| least.index))
+pub(crate) fn parse_min_index(headers: &HeaderMap) -> Result<Option<LogIndex>, Problem> {
+    Ok(MinIndex::from_headers(headers)?.map(|least| least.index))
 }
 
 /// The options that all reads have in common.
 #[derive(Debug)]
-pub(crate) struct Reading {
+pub(crate) struct ReadOptions {
     level: Level,
-    least: Option<Least>,
+    least: Option<MinIndex>,
     deadline: Deadline,
     known: IfNoneMatch,
 }
 
-impl Reading {
+impl ReadOptions {
     /// Parses the headers and the parameter [`PARAMETER`], which
     /// `params` must allow; `timeout` is for requests that set none.
-    pub(crate) fn of(
+    pub(crate) fn from_request(
         request: &Request,
         params: &mut Params,
         timeout: Duration,
     ) -> Result<Self, Problem> {
         let headers = request.headers();
-        let deadline = Deadline::of(headers, timeout)?;
-        let (level, least) = (level_of(headers, params)?, Least::of(headers)?);
+        let deadline = Deadline::from_headers(headers, timeout)?;
+        let (level, least) = (parse_level(headers, params)?, MinIndex::from_headers(headers)?);
         // With other methods, the header is a condition, not a question (RFC 9110 §13.1.2).
         let known = if request.method().is_safe() {
-            IfNoneMatch::of(headers)
+            IfNoneMatch::from_headers(headers)
         } else {
             IfNoneMatch::default()
         };
@@ -113,20 +113,20 @@ impl Reading {
     }
 
     /// The same, for a request that continues a response which reflected `index`.
-    pub(crate) fn not_before(self, index: LogIndex) -> Self {
+    pub(crate) fn with_min_index(self, index: LogIndex) -> Self {
         match self.least {
             Some(least) if least.index >= index => self,
-            _ => Self { least: Some(Least { index, seen: true }), ..self },
+            _ => Self { least: Some(MinIndex { index, seen: true }), ..self },
         }
     }
 
     /// The same, but always with a body: the tag of the board does not cover all of it.
-    pub(crate) fn whole(self) -> Self {
+    pub(crate) fn unconditional(self) -> Self {
         Self { known: IfNoneMatch::default(), ..self }
     }
 
     /// The parameter for links that should be answered in the same way.
-    pub(crate) fn in_link(&self) -> String {
+    pub(crate) fn link_param(&self) -> String {
         match self.level {
             Level::Linearizable => String::new(),
             level => format!("&{PARAMETER}={}", level.name()),
@@ -135,27 +135,27 @@ impl Reading {
 
     /// Waits until this node is fresh enough. The returned level is that of the state, which may be
     /// stricter than requested.
-    pub(crate) async fn state<'a>(
+    pub(crate) async fn read_state<'a>(
         &self,
         api: &'a Api,
     ) -> Result<(ReadGuard<'a, Leaderboard>, Level), Problem> {
-        let read = |consistency| api.raft.read_within(consistency, self.deadline.left());
+        let read = |consistency| api.raft.read_within(consistency, self.deadline.remaining());
         let (level, consistency) = if self.level == Level::Linearizable {
             (Level::Linearizable, Consistency::Linearizable)
         } else {
-            let state = read(Consistency::Stale).await.map_err(Problem::of_read)?;
-            match self.plan(api, state.applied()) {
+            let state = read(Consistency::Stale).await.map_err(Problem::from_read_error)?;
+            match self.choose_consistency(api, state.applied()) {
                 (level, Consistency::Stale) => return Ok((state, level)),
                 plan => plan,
             }
         };
-        Ok((read(consistency).await.map_err(Problem::of_read)?, level))
+        Ok((read(consistency).await.map_err(Problem::from_read_error)?, level))
     }
 
-    fn plan(&self, api: &Api, applied: LogPosition) -> (Level, Consistency) {
+    fn choose_consistency(&self, api: &Api, applied: LogPosition) -> (Level, Consistency) {
         let is_here = self.least.is_none_or(|least| applied.index >= least.index);
         match (self.level, self.least) {
-            (Level::Leader, _) if is_here && leads(api, applied) => {
+            (Level::Leader, _) if is_here && is_caught_up_leader(api, applied) => {
                 (Level::Leader, Consistency::Stale)
             }
             (Level::Linearizable | Level::Leader, _) => {
@@ -176,7 +176,7 @@ impl Reading {
 
     /// Responds with the result of `look` for the board, as it is right after the entry at the
     /// index.
-    pub(crate) async fn answer(
+    pub(crate) async fn read_board(
         self,
         api: &Api,
         board: &BoardId,
@@ -184,39 +184,39 @@ impl Reading {
     ) -> Result<Response, Problem> {
         let look = |state: &Leaderboard, index| {
             let missing =
-                || Problem::refused(Code::UnknownBoard, format!("There is no board {board}."));
+                || Problem::client_error(Code::UnknownBoard, format!("There is no board {board}."));
             let board = state.board(board).ok_or_else(missing)?;
-            Ok((look(board, index)?, etag::of_board(board)))
+            Ok((look(board, index)?, etag::for_board(board)))
         };
-        self.look(api, look).await
+        self.read_tagged(api, look).await
     }
 
     /// Responds with the result of `look` for all boards.
-    pub(crate) async fn answer_all(
+    pub(crate) async fn read_all_boards(
         self,
         api: &Api,
         look: impl FnOnce(&Leaderboard) -> Response,
     ) -> Result<Response, Problem> {
-        self.look(api, |state, _| Ok((look(state), etag::of_boards(state)))).await
+        self.read_tagged(api, |state, _| Ok((look(state), etag::for_all_boards(state)))).await
     }
 
-    async fn look(
+    async fn read_tagged(
         self,
         api: &Api,
         look: impl FnOnce(&Leaderboard, LogIndex) -> Result<(Response, HeaderValue), Problem>,
     ) -> Result<Response, Problem> {
-        let (state, level) = self.state(api).await?;
+        let (state, level) = self.read_state(api).await?;
         let position = state.applied();
         let looked = look(&state, position.index);
-        let (mut response, tag) = looked.map_err(|problem| problem.seen_at(position, level))?;
+        let (mut response, tag) = looked.map_err(|problem| problem.read_at(position, level))?;
         // Only now is it certain that the resource exists (RFC 9110 §13.2.1).
-        if self.known.has(&tag) {
+        if self.known.matches(&tag) {
             *response.status_mut() = StatusCode::NOT_MODIFIED;
             *response.body_mut() = Body::empty();
         }
-        reflects(&mut response, position);
+        set_position_headers(&mut response, position);
         let headers = response.headers_mut();
-        headers.insert(CONSISTENCY, level.header());
+        headers.insert(CONSISTENCY, level.header_value());
         headers.insert(ETAG, tag);
         // Clients may keep the response, but must revalidate it before they use it again.
         headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-cache"));
@@ -226,7 +226,7 @@ impl Reading {
 
 /// Whether this node leads, as far as it knows, and has everything that earlier leaders
 /// acknowledged. It has that as soon as it has applied an entry of its own term.
-fn leads(api: &Api, applied: LogPosition) -> bool {
+fn is_caught_up_leader(api: &Api, applied: LogPosition) -> bool {
     let term = {
         let status = api.raft.watch_status();
         let raft = &status.borrow().raft;

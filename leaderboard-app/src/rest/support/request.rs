@@ -23,11 +23,11 @@ pub(crate) struct Deadline(Instant);
 
 impl Deadline {
     /// From the header `Request-Timeout`, or after `default`.
-    pub(crate) fn of(headers: &HeaderMap, default: Duration) -> Result<Self, Problem> {
-        let timeout = match single(headers, &REQUEST_TIMEOUT)? {
+    pub(crate) fn from_headers(headers: &HeaderMap, default: Duration) -> Result<Self, Problem> {
+        let timeout = match single_header(headers, &REQUEST_TIMEOUT)? {
             None => default,
             Some(text) => parse_request_timeout(text).ok_or_else(|| {
-                Problem::refused(
+                Problem::client_error(
                     Code::InvalidHeader,
                     "Request-Timeout must be a whole number with the unit ms, s or m, from 1ms \
                      to 60s, as in `Request-Timeout: 800ms`.",
@@ -38,21 +38,21 @@ impl Deadline {
     }
 
     /// The remaining time.
-    pub(crate) fn left(self) -> Duration {
+    pub(crate) fn remaining(self) -> Duration {
         self.0.saturating_duration_since(Instant::now())
     }
 }
 
 /// The header `Idempotency-Key`, if there is one.
 pub(crate) fn idempotency_key(headers: &HeaderMap) -> Result<Option<IdempotencyKey>, Problem> {
-    let Some(key) = single(headers, &IDEMPOTENCY_KEY)? else { return Ok(None) };
-    IdempotencyKey::new(key)
-        .map(Some)
-        .map_err(|error| Problem::refused(Code::InvalidHeader, format!("Idempotency-Key {error}.")))
+    let Some(key) = single_header(headers, &IDEMPOTENCY_KEY)? else { return Ok(None) };
+    IdempotencyKey::new(key).map(Some).map_err(|error| {
+        Problem::client_error(Code::InvalidHeader, format!("Idempotency-Key {error}."))
+    })
 }
 
 /// The value of a header that may be given once.
-pub(crate) fn single<'a>(
+pub(crate) fn single_header<'a>(
     headers: &'a HeaderMap,
     name: &HeaderName,
 ) -> Result<Option<&'a str>, Problem> {
@@ -60,34 +60,37 @@ pub(crate) fn single<'a>(
     let Some(value) = values.next() else { return Ok(None) };
     if values.next().is_some() {
         let detail = format!("The header {name} is given more than once.");
-        return Err(Problem::refused(Code::InvalidHeader, detail));
+        return Err(Problem::client_error(Code::InvalidHeader, detail));
     }
     value.to_str().map(Some).map_err(|_| {
         let detail = format!("The header {name} has a character that is not printable ASCII.");
-        Problem::refused(Code::InvalidHeader, detail)
+        Problem::client_error(Code::InvalidHeader, detail)
     })
 }
 
 /// The format of a body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Media {
+pub(crate) enum MediaType {
     Json,
     Form,
     /// Not declared: fine as long as there is no body.
     Undeclared,
 }
 
-impl Media {
+impl MediaType {
     /// From `Content-Type` and `Content-Encoding`.
-    pub(crate) fn of(headers: &HeaderMap) -> Result<Self, Problem> {
-        let unsupported =
-            |detail: &str| Err(Problem::refused(Code::UnsupportedMediaType, detail.to_owned()));
+    pub(crate) fn from_headers(headers: &HeaderMap) -> Result<Self, Problem> {
+        let unsupported = |detail: &str| {
+            Err(Problem::client_error(Code::UnsupportedMediaType, detail.to_owned()))
+        };
         if headers.get(CONTENT_ENCODING).is_some_and(|coding| coding != "identity") {
             return unsupported(
                 "Compressed bodies are not supported; send it without Content-Encoding.",
             );
         }
-        let Some(declared) = single(headers, &CONTENT_TYPE)? else { return Ok(Self::Undeclared) };
+        let Some(declared) = single_header(headers, &CONTENT_TYPE)? else {
+            return Ok(Self::Undeclared);
+        };
         if declared == "application/json" {
             return Ok(Self::Json);
         }
@@ -119,25 +122,25 @@ pub(crate) async fn read_body(
 ) -> Result<Bytes, Problem> {
     let too_large = || {
         let detail = format!("The body may have at most {BODY_BYTES_MAX} bytes.");
-        Problem::refused(Code::BodyTooLarge, detail)
+        Problem::client_error(Code::BodyTooLarge, detail)
     };
     let announced = headers.get(CONTENT_LENGTH).and_then(|length| length.to_str().ok());
     let announced = announced.and_then(|length| length.parse::<u64>().ok());
     if announced.is_some_and(|length| length > BODY_BYTES_MAX as u64) {
         return Err(too_large());
     }
-    if let Body::Whole(bytes) = body {
+    if let Body::Full(bytes) = body {
         return if bytes.len() > BODY_BYTES_MAX { Err(too_large()) } else { Ok(bytes) };
     }
     let whole = Limited::new(body, BODY_BYTES_MAX).collect();
-    match tokio::time::timeout(deadline.left(), whole).await {
+    match tokio::time::timeout(deadline.remaining(), whole).await {
         Ok(Ok(body)) => Ok(body.to_bytes()),
         Ok(Err(error)) if error.is::<LengthLimitError>() => Err(too_large()),
-        Ok(Err(_)) => Err(Problem::try_again(
+        Ok(Err(_)) => Err(Problem::retryable(
             Code::IncompleteBody,
             "The connection or the encoding broke off before the end of the body.",
         )),
-        Err(_) => Err(Problem::try_again(
+        Err(_) => Err(Problem::retryable(
             Code::SlowRequest,
             "The body was not complete when the time was up; nothing was done.",
         )),

@@ -20,7 +20,7 @@ pub(crate) fn json(value: &impl Serialize) -> Response {
 }
 
 /// Sets the headers that name the state of the response: right after the entry at `position`.
-pub(crate) fn reflects(response: &mut Response, position: LogPosition) {
+pub(crate) fn set_position_headers(response: &mut Response, position: LogPosition) {
     let headers = response.headers_mut();
     headers.insert(RAFT_INDEX, position.index.0.into());
     headers.insert(RAFT_TERM, position.term.0.into());

@@ -28,7 +28,7 @@ impl Routes {
     }
 
     /// Adds the handler of a route.
-    pub(crate) fn on<F>(self, route: &Route, handler: fn(Arc<Api>, Request) -> F) -> Self
+    pub(crate) fn route<F>(self, route: &Route, handler: fn(Arc<Api>, Request) -> F) -> Self
     where
         F: Future<Output = Result<Response, Problem>> + Send + 'static,
     {
@@ -37,7 +37,7 @@ impl Routes {
     }
 
     /// Adds the handler for `GET` of a file.
-    pub(crate) fn file(
+    pub(crate) fn file_route(
         self,
         path: &str,
         serve: impl Fn(&Request) -> Response + Send + Sync + 'static,
@@ -55,7 +55,7 @@ impl Routes {
     }
 
     /// Calls the handler of a request for `path`. That of `GET` also answers `HEAD`.
-    pub(crate) async fn answer(
+    pub(crate) async fn dispatch(
         &self,
         api: &Arc<Api>,
         path: &Path,
@@ -69,17 +69,17 @@ impl Routes {
             }
             let detail =
                 format!("This path does not know {}; see the header Allow.", request.method());
-            return Err(Problem::refused(Code::MethodNotAllowed, detail));
+            return Err(Problem::client_error(Code::MethodNotAllowed, detail));
         };
         let mut response = handler(Arc::clone(api), request).await?;
-        if is_head && let Body::Whole(body) = std::mem::take(response.body_mut()) {
+        if is_head && let Body::Full(body) = std::mem::take(response.body_mut()) {
             response.headers_mut().insert(CONTENT_LENGTH, body.len().into());
         }
         Ok(response)
     }
 
     /// The methods of a path, for the header `Allow`.
-    pub(crate) fn allowed(&self, path: &Path) -> HeaderValue {
+    pub(crate) fn allow_header(&self, path: &Path) -> HeaderValue {
         let methods = self.0[path.number].iter().map(|(method, _)| method.as_str());
         let methods = methods.collect::<Vec<_>>().join(",").replace("GET", "GET,HEAD");
         HeaderValue::try_from(methods).expect("letters and commas make a header")
@@ -87,35 +87,37 @@ impl Routes {
 }
 
 /// Durations of requests by path and status.
-pub(crate) struct Meters {
+pub(crate) struct RequestMetrics {
     /// For each of the [paths](routes::paths), the durations of responses with status 200. Created
     /// when first needed, so that the metrics leave out paths that nobody requests.
     ok: Vec<OnceLock<Histogram>>,
 }
 
-impl Meters {
+impl RequestMetrics {
     pub(crate) fn new() -> Self {
-        describe();
+        describe_metrics();
         Self { ok: routes::paths().iter().map(|_| OnceLock::new()).collect() }
     }
 
     /// Records a response.
-    pub(crate) fn answered(&self, path: &Path, status: StatusCode, took: Duration) {
+    pub(crate) fn record(&self, path: &Path, status: StatusCode, took: Duration) {
         match status {
             StatusCode::OK => {
-                self.ok[path.number].get_or_init(|| seconds(path.pattern, status)).record(took);
+                self.ok[path.number]
+                    .get_or_init(|| latency_histogram(path.pattern, status))
+                    .record(took);
             }
-            status => seconds(path.pattern, status).record(took),
+            status => latency_histogram(path.pattern, status).record(took),
         }
     }
 }
 
-fn seconds(route: &'static str, status: StatusCode) -> Histogram {
+fn latency_histogram(route: &'static str, status: StatusCode) -> Histogram {
     let status = status.as_str().to_owned();
     metrics::histogram!("http_request_seconds", "route" => route, "status" => status)
 }
 
-fn describe() {
+fn describe_metrics() {
     static ONCE: Once = Once::new();
     ONCE.call_once(|| {
         metrics::describe_histogram!(
@@ -133,7 +135,7 @@ fn describe() {
 #[cfg(test)]
 mod tests {
     #[test]
-    fn nodes_answer_the_whole_table() {
+    fn every_route_has_exactly_one_handler() {
         let served = crate::rest::routes().0;
         for route in leaderboard_app_http::routes::all() {
             let path = leaderboard_app_http::routes::find(route.pattern);

@@ -19,66 +19,66 @@ use xxhash_rust::xxh3::xxh3_128_with_seed;
 use super::api::Api;
 use super::params::Params;
 use super::problem::{Code, Problem};
-use super::request::{Deadline, Media};
-use super::response::{json, mark_replayed, reflects};
+use super::request::{Deadline, MediaType};
+use super::response::{json, mark_replayed, set_position_headers};
 use super::{etag, memory, request};
 
 /// The options that all changes have in common.
-pub(crate) struct Writing {
+pub(crate) struct WriteOptions {
     pub(crate) key: Option<IdempotencyKey>,
     condition: Condition,
     pub(crate) deadline: Deadline,
 }
 
-impl Writing {
+impl WriteOptions {
     /// Parses options and body, as [`read_object`] does; `timeout` is for requests that set none.
-    pub(crate) async fn of(
+    pub(crate) async fn parse(
         request: Request,
         allowed: &'static [&'static str],
         timeout: Duration,
     ) -> Result<(Params, Self), Problem> {
-        let (_, params, writing) = Self::with_query(request, &[], allowed, timeout).await?;
+        let (_, params, writing) = Self::parse_with_query(request, &[], allowed, timeout).await?;
         Ok((params, writing))
     }
 
     /// The same for a change of one ranking, with the season in the query; `None` if there is none.
-    pub(crate) async fn of_ranking(
+    pub(crate) async fn parse_with_season(
         request: Request,
         allowed: &'static [&'static str],
         timeout: Duration,
     ) -> Result<(Option<String>, Params, Self), Problem> {
         let (mut query, params, writing) =
-            Self::with_query(request, &["season"], allowed, timeout).await?;
+            Self::parse_with_query(request, &["season"], allowed, timeout).await?;
         let season = query.text("season")?;
         if let Some(error) = season.as_deref().and_then(|season| types::checked(season).err()) {
-            return Err(Problem::refused(Code::InvalidName, format!("`season` {error}.")));
+            return Err(Problem::client_error(Code::InvalidName, format!("`season` {error}.")));
         }
         Ok((season, params, writing))
     }
 
-    async fn with_query(
+    async fn parse_with_query(
         request: Request,
         in_query: &'static [&'static str],
         allowed: &'static [&'static str],
         timeout: Duration,
     ) -> Result<(Params, Params, Self), Problem> {
         let (head, body) = request.into_parts();
-        let writing = Self::begin(&head.headers, timeout)?;
-        let query = Params::of_query(head.uri.query(), in_query)?;
+        let writing = Self::from_headers(&head.headers, timeout)?;
+        let query = Params::from_query(head.uri.query(), in_query)?;
         let params = read_object(&head.headers, body, writing.deadline, allowed).await?;
         Ok((query, params, writing))
     }
 
     /// Parses the options in the headers; `timeout` is for requests that set none.
-    pub(crate) fn begin(headers: &HeaderMap, timeout: Duration) -> Result<Self, Problem> {
-        let deadline = Deadline::of(headers, timeout)?;
+    pub(crate) fn from_headers(headers: &HeaderMap, timeout: Duration) -> Result<Self, Problem> {
+        let deadline = Deadline::from_headers(headers, timeout)?;
         let key = request::idempotency_key(headers)?;
-        Ok(Self { key, condition: etag::condition(headers)?, deadline })
+        Ok(Self { key, condition: etag::parse_if_match(headers)?, deadline })
     }
 
     /// The options for one of several changes that a request makes, each with a key of its own. The
     /// condition is for the first only, because that changes the board.
-    pub(crate) fn part(&self, number: usize) -> Self {
+    pub(crate) fn for_part(&self, number: usize) -> Self {
         if number == 0 {
             let Self { key, condition, deadline } = self;
             return Self { key: key.clone(), condition: condition.clone(), deadline: *deadline };
@@ -91,23 +91,27 @@ impl Writing {
     }
 
     /// This node's state, however old, for a check before the change is proposed.
-    pub(crate) async fn state<'a>(
+    pub(crate) async fn read_stale<'a>(
         &self,
         api: &'a Api,
     ) -> Result<ReadGuard<'a, Leaderboard>, Problem> {
-        let state = api.raft.read_within(Consistency::Stale, self.deadline.left()).await;
+        let state = api.raft.read_within(Consistency::Stale, self.deadline.remaining()).await;
         state.map_err(|error| {
             let why = match error {
                 ReadError::Timeout => NotApplied::Timeout,
                 _ => NotApplied::ShuttingDown,
             };
-            Problem::of_write(&why.into(), self.key.is_some())
+            Problem::from_write_error(&why.into(), self.key.is_some())
         })
     }
 
     /// Proposes the change, and waits until it is committed and applied.
-    pub(crate) async fn propose(&self, api: &Api, change: &Change<'_>) -> Result<Decided, Problem> {
-        let (command, records_refusal) = self.command(api, change)?;
+    pub(crate) async fn propose(
+        &self,
+        api: &Api,
+        change: &Change<'_>,
+    ) -> Result<WriteResult, Problem> {
+        let (command, records_refusal) = self.encode_command(api, change)?;
         self.propose_as(api, change, command, records_refusal).await
     }
 
@@ -118,55 +122,55 @@ impl Writing {
         change: &Change<'_>,
         command: Bytes,
         records_refusal: bool,
-    ) -> Result<Decided, Problem> {
+    ) -> Result<WriteResult, Problem> {
         let _admitted = memory::admit(api, change, self.key.as_ref(), self.deadline).await?;
-        self.decide(api, command, records_refusal).await
+        self.propose_encoded(api, command, records_refusal).await
     }
 
     /// The same, unless this node has a `veto`. That goes through the log too: another node may
     /// have accepted a copy of the request, or may still get one.
-    pub(crate) async fn propose_unless(
+    pub(crate) async fn propose_with_veto(
         &self,
         api: &Api,
         change: &Change<'_>,
         veto: Option<Veto>,
-    ) -> Result<Decided, Problem> {
+    ) -> Result<WriteResult, Problem> {
         let Some(Veto { refusal, problem }) = veto else { return self.propose(api, change).await };
-        if self.key.is_none() || !api.all_know(3) {
+        if self.key.is_none() || !api.all_members_support(3) {
             return Err(problem);
         }
         let command = change.encode_v3(self.key.as_ref(), &self.condition, Some(refusal));
-        let decided = self.decide(api, command, true).await?;
+        let decided = self.propose_encoded(api, command, true).await?;
         match decided.replies.single() == Some(Outcome::Refused(refusal)) {
-            true => Err(decided.refused(problem)),
+            true => Err(decided.annotate_problem(problem)),
             false => Ok(decided),
         }
     }
 
-    async fn decide(
+    async fn propose_encoded(
         &self,
         api: &Api,
         command: Bytes,
         records_refusal: bool,
-    ) -> Result<Decided, Problem> {
+    ) -> Result<WriteResult, Problem> {
         let has_key = self.key.is_some();
-        let applied = api.raft.propose_within(command, self.deadline.left()).await;
-        let applied = applied.map_err(|error| Problem::of_write(&error, has_key))?;
+        let applied = api.raft.propose_within(command, self.deadline.remaining()).await;
+        let applied = applied.map_err(|error| Problem::from_write_error(&error, has_key))?;
         let replies = Replies::decode(&applied.response);
         let replies = replies.map_err(|error| Problem::unreadable_reply(error, has_key))?;
-        Ok(Decided { is_recorded: replies.replayed || has_key && records_refusal, replies })
+        Ok(WriteResult { is_recorded: replies.replayed || has_key && records_refusal, replies })
     }
 
     /// Encodes the change in a version that all members know, and says whether that version records
     /// a refusal of it under the key.
-    fn command(&self, api: &Api, change: &Change<'_>) -> Result<(Bytes, bool), Problem> {
+    fn encode_command(&self, api: &Api, change: &Change<'_>) -> Result<(Bytes, bool), Problem> {
         let key = self.key.as_ref();
         // Version 3 adds nothing for scores.
         let is_submit = matches!(change, Change::Submit { .. });
-        if !is_submit && api.all_know(3) {
+        if !is_submit && api.all_members_support(3) {
             return Ok((change.encode_v3(key, &self.condition, None), true));
         }
-        if api.all_know(2) {
+        if api.all_members_support(2) {
             return Ok((change.encode_v2(key, &self.condition), is_submit));
         }
         if change.is_of_v1() && self.condition == Condition::Always {
@@ -174,7 +178,7 @@ impl Writing {
         }
         let detail = "Not all nodes have said that they know this request. Upgrade them all, and \
             start those that are down.";
-        Err(Problem::refused(Code::NodesDiffer, detail))
+        Err(Problem::client_error(Code::NodesDiffer, detail))
     }
 }
 
@@ -193,14 +197,14 @@ pub(crate) async fn read_object(
     deadline: Deadline,
     allowed: &'static [&'static str],
 ) -> Result<Params, Problem> {
-    let media = Media::of(headers)?;
+    let media = MediaType::from_headers(headers)?;
     let body = request::read_body(headers, body, deadline).await?;
     let mut params = Params::new(allowed);
     match media {
         _ if allowed.is_empty() && body.is_empty() => {}
-        Media::Json => params.add_json(&body)?,
-        Media::Undeclared | Media::Form => {
-            return Err(Problem::refused(
+        MediaType::Json => params.add_json(&body)?,
+        MediaType::Undeclared | MediaType::Form => {
+            return Err(Problem::client_error(
                 Code::UnsupportedMediaType,
                 "Send a JSON object, with `Content-Type: application/json`.",
             ));
@@ -210,13 +214,13 @@ pub(crate) async fn read_object(
 }
 
 /// The result of a change.
-pub(crate) struct Decided {
+pub(crate) struct WriteResult {
     pub(crate) replies: Replies,
     /// Whether the result is recorded under an idempotency key, even if it is a refusal.
     is_recorded: bool,
 }
 
-impl Decided {
+impl WriteResult {
     pub(crate) const fn position(&self) -> LogPosition {
         self.replies.position
     }
@@ -228,25 +232,26 @@ impl Decided {
     }
 
     /// The result of `take` for the only outcome, or the refusal that it returns.
-    pub(crate) fn only<T>(
+    pub(crate) fn single_outcome<T>(
         &self,
         board: &BoardId,
         take: impl FnOnce(Outcome) -> Result<T, Outcome>,
     ) -> Result<T, Problem> {
-        take(self.outcome()).map_err(|refusal| self.refused(problem_of(refusal, board)))
+        take(self.outcome())
+            .map_err(|refusal| self.annotate_problem(refusal_to_problem(refusal, board)))
     }
 
     /// The refusal, with its log position.
-    pub(crate) fn refused(&self, problem: Problem) -> Problem {
+    pub(crate) fn annotate_problem(&self, problem: Problem) -> Problem {
         problem
             .decided_at(self.replies.position, self.replies.replayed)
             .recorded_if(self.is_recorded)
     }
 
     /// The response with this value, if nothing was refused.
-    pub(crate) fn answer(&self, value: &impl Serialize) -> Response {
+    pub(crate) fn respond(&self, value: &impl Serialize) -> Response {
         let mut response = json(value);
-        reflects(&mut response, self.replies.position);
+        set_position_headers(&mut response, self.replies.position);
         if self.replies.replayed {
             mark_replayed(&mut response);
         }
@@ -255,7 +260,7 @@ impl Decided {
 }
 
 /// Why the state machine has refused a change.
-pub(crate) fn problem_of(refusal: Outcome, board: &BoardId) -> Problem {
+pub(crate) fn refusal_to_problem(refusal: Outcome, board: &BoardId) -> Problem {
     use Refusal as R;
     let (code, detail) = match refusal {
         Outcome::UnknownBoard => (Code::UnknownBoard, format!("There is no board {board}.")),
@@ -323,15 +328,15 @@ pub(crate) fn problem_of(refusal: Outcome, board: &BoardId) -> Problem {
             // Nodes of a newer version may have understood it.
             let why = "This node does not understand the result: the nodes run different \
                 versions. Upgrade them all";
-            return Problem::unknown(Code::Internal, why, false);
+            return Problem::unknown_outcome(Code::Internal, why, false);
         }
     };
-    Problem::refused(code, detail)
+    Problem::client_error(code, detail)
 }
 
 /// Marks an answer that refuses every row without an entry in the log: a copy of the request may
 /// have found other names acceptable.
-pub(crate) fn unrecorded(mut answer: Response) -> Response {
+pub(crate) fn mark_unrecorded(mut answer: Response) -> Response {
     answer.headers_mut().insert(IDEMPOTENCY_RECORDED, HeaderValue::from_static("false"));
     answer
 }

@@ -1,6 +1,6 @@
 //! Corrections by an administrator: each affects one ranking or one player, and nothing else.
 
-use super::{BoardState, By, SeasonState, Submission, place_of, settle};
+use super::{ApplyContext, BoardState, SeasonState, Submission, apply_score, place_of};
 use crate::ranking::names::Names;
 use crate::ranking::standings::Standings;
 use crate::reply::{Outcome, Refusal};
@@ -14,7 +14,7 @@ impl BoardState {
         names: &mut Names,
         season: Option<&str>,
         submission: &Submission<'_>,
-        by: By,
+        by: ApplyContext,
     ) -> Outcome {
         let Submission { player, score, metadata } = *submission;
         if metadata.is_some_and(|it| it.len() > usize::from(self.rules.metadata_bytes_max)) {
@@ -31,13 +31,13 @@ impl BoardState {
                 }
             },
         };
-        let mut found = names.search(player);
+        let mut found = names.look_up(player);
         if !rules.bounds.hold(score) {
             let before = place_of(standings, found.number).map(|place| place.score);
             return Outcome::OutOfBounds { score: before.unwrap_or_default(), delta: score };
         }
-        let outcome = settle(standings, &rules, names, submission, &mut found, by.index);
-        close_again(standings, is_open);
+        let outcome = apply_score(standings, &rules, names, submission, &mut found, by.index);
+        drop_history_if_ended(standings, is_open);
         outcome
     }
 
@@ -47,7 +47,7 @@ impl BoardState {
         season: &str,
         number: Option<u32>,
         name: &str,
-        by: By,
+        by: ApplyContext,
     ) -> Outcome {
         let Some(season) = self.season_mut(season) else {
             return Outcome::Refused(Refusal::UnknownSeason);
@@ -57,35 +57,35 @@ impl BoardState {
         if !number.is_some_and(|number| standings.remove(number, name, by.index)) {
             return Outcome::Refused(Refusal::UnknownPlayer);
         }
-        close_again(standings, is_open);
+        drop_history_if_ended(standings, is_open);
         Outcome::PlayerRemoved { boards: 1 }
     }
 
     /// Whether the player is in any ranking, including those of ended seasons.
-    pub(crate) fn has(&self, player: u32) -> bool {
+    pub(crate) fn has_player(&self, player: u32) -> bool {
         self.all_rankings().any(|standings| standings.place(player).is_some())
     }
 
     /// Gives a player another name in all rankings; there, nobody has it yet.
-    pub(crate) fn rename(&mut self, from: (u32, &str), to: (u32, &str), by: By) {
+    pub(crate) fn rename_player(&mut self, from: (u32, &str), to: (u32, &str), by: ApplyContext) {
         self.all_time.rename(from, to, by.index);
         for season in self.open.iter_mut().chain(&mut self.ended) {
             let is_open = !season.has_ended();
             season.standings.rename(from, to, by.index);
-            close_again(&mut season.standings, is_open);
+            drop_history_if_ended(&mut season.standings, is_open);
         }
     }
 
     fn season_mut(&mut self, name: &str) -> Option<&mut SeasonState> {
         let mut seasons = self.open.iter_mut().chain(&mut self.ended);
-        seasons.find(|season| season.is_meant_by(name))
+        seasons.find(|season| season.matches_name_or_alias(name))
     }
 }
 
 /// Drops the history of an ended season again: nobody follows it.
-fn close_again(standings: &mut Standings, is_open: bool) {
+fn drop_history_if_ended(standings: &mut Standings, is_open: bool) {
     if !is_open {
-        standings.close();
+        standings.drop_history();
     }
 }
 
@@ -101,8 +101,8 @@ mod tests {
 
     const DAY: u64 = 86_400_000;
 
-    fn by(index: u64) -> By {
-        By { index: LogIndex(index), now: Timestamp(index * DAY) }
+    fn context(index: u64) -> ApplyContext {
+        ApplyContext { index: LogIndex(index), now: Timestamp(index * DAY) }
     }
 
     fn submission(player: &str, score: i64) -> Submission<'_> {
@@ -110,17 +110,17 @@ mod tests {
     }
 
     /// A board on which two days have ended and the third is open, with three equal players.
-    fn board(rules: Rules) -> (BoardState, Names) {
+    fn sample_board(rules: Rules) -> (BoardState, Names) {
         let mut names = Names::default();
         let id = BoardId::new("b").unwrap();
         let mut board = BoardState::new(id, Rules::default(), LogIndex(1));
         let windows = [Window::Day].into_iter().collect();
         let rules = Rules { windows, ..rules };
-        board.change(&names, &RulesChange::from(&rules), u64::MAX, by(1)).unwrap();
+        board.change_rules(&names, &RulesChange::from(&rules), u64::MAX, context(1)).unwrap();
         for day in 1..4 {
-            board.turn(by(day));
+            board.roll_over_seasons(context(day));
             for player in ["ann", "bea", "cat"] {
-                board.submit(&mut names, &submission(player, 5), None, by(day));
+                board.submit(&mut names, &submission(player, 5), None, context(day));
             }
         }
         (board, names)
@@ -136,23 +136,23 @@ mod tests {
 
     /// The ranking of all time, then the seasons, the latest first.
     fn all_rows(board: &BoardState, names: &Names) -> Vec<Vec<(u64, String, i64)>> {
-        let board = board.with(names);
+        let board = board.view(names);
         let seasons = board.seasons().map(|season| rows(season.scores()));
         std::iter::once(rows(board.all_time())).chain(seasons).collect()
     }
 
     #[test]
-    fn a_score_is_set_in_one_ranking_whatever_the_operator_is() {
+    fn set_score_overrides_operator_in_one_ranking() {
         for operator in [Operator::Sum, Operator::Best, Operator::First, Operator::Latest] {
-            let (mut board, mut names) = board(Rules { operator, ..Rules::default() });
+            let (mut board, mut names) = sample_board(Rules { operator, ..Rules::default() });
             let before = all_rows(&board, &names);
             for (at, season) in [None, Some("day"), Some("1970-01-02")].into_iter().enumerate() {
                 let at = if season == Some("1970-01-02") { 3 } else { at };
-                let told = board.set_score(&mut names, season, &submission("ann", 2), by(3));
+                let told = board.set_score(&mut names, season, &submission("ann", 2), context(3));
                 assert!(matches!(told, Outcome::NotImproved(receipt) if receipt.rank == 3));
                 let mut after = all_rows(&board, &names);
                 assert_eq!(after[at][2], (3, "ann".to_owned(), 2), "{operator:?} {season:?}");
-                let told = board.set_score(&mut names, season, &submission("ann", 100), by(3));
+                let told = board.set_score(&mut names, season, &submission("ann", 100), context(3));
                 assert!(matches!(told, Outcome::Added(receipt) if receipt.rank == 1));
                 after = all_rows(&board, &names);
                 assert_eq!(after[at][0], (1, "ann".to_owned(), 100));
@@ -161,39 +161,40 @@ mod tests {
                     assert_eq!(after[other], before[other], "{operator:?} {season:?}");
                 }
             }
-            let unknown = board.set_score(&mut names, Some("week"), &submission("ann", 1), by(3));
+            let unknown =
+                board.set_score(&mut names, Some("week"), &submission("ann", 1), context(3));
             assert_eq!(unknown, Outcome::Refused(Refusal::UnknownSeason));
         }
     }
 
     #[test]
-    fn a_player_goes_from_one_season_only() {
-        let (mut board, names) = board(Rules::default());
+    fn removal_from_season_keeps_other_rankings() {
+        let (mut board, names) = sample_board(Rules::default());
         let before = all_rows(&board, &names);
         let ann = names.number_of("ann");
-        let removed = board.remove_from_season("day", ann, "ann", by(3));
+        let removed = board.remove_from_season("day", ann, "ann", context(3));
         assert_eq!(removed, Outcome::PlayerRemoved { boards: 1 });
         let after = all_rows(&board, &names);
         assert_eq!(after[1].len(), 2);
         assert_eq!((&after[0], &after[2..]), (&before[0], &before[2..]));
-        let again = board.remove_from_season("day", ann, "ann", by(3));
+        let again = board.remove_from_season("day", ann, "ann", context(3));
         assert_eq!(again, Outcome::Refused(Refusal::UnknownPlayer));
     }
 
     #[test]
-    fn a_new_name_keeps_the_place_among_equals() {
+    fn renamed_player_keeps_position_among_ties() {
         for (order, ranking) in ORDERS.into_iter().flat_map(|it| RANKINGS.map(|also| (it, also))) {
-            let (mut board, mut names) = board(Rules { order, ranking, ..Rules::default() });
+            let (mut board, mut names) = sample_board(Rules { order, ranking, ..Rules::default() });
             let mut expected = all_rows(&board, &names);
-            let (from, to) = (names.number_of("bea").unwrap(), names.number_for("zoë"));
-            board.rename((from, "bea"), (to, "zoë"), by(3));
+            let (from, to) = (names.number_of("bea").unwrap(), names.intern("zoë"));
+            board.rename_player((from, "bea"), (to, "zoë"), context(3));
             for rows in &mut expected {
                 assert_eq!(rows[1].1, "bea");
                 rows[1].1 = "zoë".to_owned();
                 assert_eq!(rows[1].0, if ranking == Ranking::Ordinal { 2 } else { 1 });
             }
             assert_eq!(all_rows(&board, &names), expected);
-            assert!(board.has(to) && !board.has(from));
+            assert!(board.has_player(to) && !board.has_player(from));
         }
     }
 }

@@ -30,7 +30,7 @@ impl SeasonKind {
 
 /// The end of a season.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Until {
+pub(crate) enum SeasonEnd {
     /// The end is not known.
     Open,
     /// The calendar ends the season at this time.
@@ -45,7 +45,7 @@ pub(crate) struct SeasonState {
     pub(crate) name: Arc<str>,
     pub(crate) kind: SeasonKind,
     pub(crate) from: Timestamp,
-    pub(crate) until: Until,
+    pub(crate) until: SeasonEnd,
     pub(crate) standings: Standings,
 }
 
@@ -57,46 +57,46 @@ impl SeasonState {
         kind: SeasonKind,
         name: &str,
         from: Timestamp,
-        until: Until,
+        until: SeasonEnd,
     ) -> Self {
         let name: Arc<str> = Arc::from(name);
         let scope = Scope { board: board.clone(), season: Some(Arc::clone(&name)) };
         Self { name, kind, from, until, standings: Standings::new(scope, rules) }
     }
 
-    pub(crate) fn is_called(&self, name: &str) -> bool {
+    pub(crate) fn has_name(&self, name: &str) -> bool {
         *self.name == *name
     }
 
     /// Whether a client means this season: by its name, or if it is open as `day`, `week`, `month`
     /// or `current`.
-    pub(crate) fn is_meant_by(&self, name: &str) -> bool {
+    pub(crate) fn matches_name_or_alias(&self, name: &str) -> bool {
         let kind = match name {
             "day" => SeasonKind::Calendar(Window::Day),
             "week" => SeasonKind::Calendar(Window::Week),
             "month" => SeasonKind::Calendar(Window::Month),
             "current" => SeasonKind::Named,
-            _ => return self.is_called(name),
+            _ => return self.has_name(name),
         };
         self.kind == kind && !self.has_ended()
     }
 
     pub(crate) const fn has_ended(&self) -> bool {
-        matches!(self.until, Until::Ended(_))
+        matches!(self.until, SeasonEnd::Ended(_))
     }
 
     /// Whether the season has ended, at `planned` or later.
-    pub(crate) fn ended_at(&self, planned: Timestamp) -> bool {
-        matches!(self.until, Until::Ended(end) if end >= planned)
+    pub(crate) fn ended_at_or_after(&self, planned: Timestamp) -> bool {
+        matches!(self.until, SeasonEnd::Ended(end) if end >= planned)
     }
 
     /// Ends the season at its planned end or now, whichever is earlier.
     pub(crate) fn end(&mut self, now: Timestamp) {
-        self.until = Until::Ended(match self.until {
-            Until::Planned(end) => end.min(now),
-            Until::Open | Until::Ended(_) => now,
+        self.until = SeasonEnd::Ended(match self.until {
+            SeasonEnd::Planned(end) => end.min(now),
+            SeasonEnd::Open | SeasonEnd::Ended(_) => now,
         });
-        self.standings.close();
+        self.standings.drop_history();
     }
 }
 
@@ -134,8 +134,8 @@ impl<'a> Season<'a> {
     #[must_use]
     pub const fn until(self) -> Option<Timestamp> {
         match self.state.until {
-            Until::Open => None,
-            Until::Planned(end) | Until::Ended(end) => Some(end),
+            SeasonEnd::Open => None,
+            SeasonEnd::Planned(end) | SeasonEnd::Ended(end) => Some(end),
         }
     }
 

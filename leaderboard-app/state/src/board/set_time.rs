@@ -1,7 +1,8 @@
 //! Corrects the seasons of a board when its time is set, perhaps back, because a clock was ahead.
 
 use super::{
-    BoardState, By, SeasonKind, SeasonState, Submission, Until, discard, place_of, settle,
+    ApplyContext, BoardState, SeasonEnd, SeasonKind, SeasonState, Submission, apply_score,
+    drop_in_background, place_of,
 };
 use crate::ranking::names::Names;
 use crate::ranking::standings::Standings;
@@ -11,46 +12,52 @@ impl BoardState {
     /// Removes open days, weeks and months that begin in the future, and reopens the current ones
     /// if they ended too early. Scores of the removed seasons count in the current ones. Seasons
     /// that have ended otherwise stay.
-    pub(crate) fn set_time(&mut self, names: &mut Names, by: By) {
+    pub(crate) fn set_time(&mut self, names: &mut Names, by: ApplyContext) {
         let is_to_come = |season: &SeasonState| season.from > by.now;
         for named in self.open.iter_mut().filter(|season| season.kind == SeasonKind::Named) {
             named.from = named.from.min(by.now);
         }
         let early: Vec<_> = self.open.extract_if(.., |season| is_to_come(season)).collect();
         if early.is_empty() {
-            return self.turn(by);
+            return self.roll_over_seasons(by);
         }
         for season in &mut self.ended {
             if let SeasonKind::Calendar(window) = season.kind
-                && season.is_called(&window.at(by.now).label)
+                && season.has_name(&window.span_at(by.now).label)
             {
-                season.until = Until::Ended(by.now);
+                season.until = SeasonEnd::Ended(by.now);
             }
         }
         self.begin_seasons(by);
         for season in early {
             let now = self.open.iter_mut().find(|open| open.kind == season.kind);
             let now = now.expect("one of each kind that the rules ask for is open");
-            take_over(&mut now.standings, &season.standings, &self.rules, names, by);
-            discard(season);
+            merge_scores(&mut now.standings, &season.standings, &self.rules, names, by);
+            drop_in_background(season);
         }
     }
 }
 
 /// Adds the scores of one ranking to another one, in the order in which they were reached.
-fn take_over(into: &mut Standings, gathered: &Standings, rules: &Rules, names: &mut Names, by: By) {
+fn merge_scores(
+    into: &mut Standings,
+    gathered: &Standings,
+    rules: &Rules,
+    names: &mut Names,
+    by: ApplyContext,
+) {
     let texts = names.texts().clone();
     let mut rows: Vec<_> = gathered.rows_after(&texts, 0).collect();
     rows.sort_unstable_by_key(|row| row.place.seq);
     for row in rows {
-        let mut player = names.search(row.player);
+        let mut player = names.look_up(row.player);
         let previous = place_of(into, player.number).map(|place| place.score);
         let score = row.place.score;
         // Two valid sums may be out of bounds together.
-        let next = rules.next(previous, score).filter(|next| rules.bounds.hold(*next));
+        let next = rules.next_score(previous, score).filter(|next| rules.bounds.hold(*next));
         if next.is_some() {
             let submission = Submission { player: row.player, score, metadata: row.metadata };
-            settle(into, rules, names, &submission, &mut player, by.index);
+            apply_score(into, rules, names, &submission, &mut player, by.index);
         }
     }
 }
@@ -68,48 +75,48 @@ mod tests {
     const DAY: u64 = 86_400_000;
 
     /// A season: its name, whether it is open, and its players with their scores.
-    type Told = (String, bool, Vec<(String, i64)>);
+    type SeasonSummary = (String, bool, Vec<(String, i64)>);
 
-    struct Life {
+    struct TestBoard {
         board: BoardState,
         names: Names,
         index: u64,
     }
 
-    impl Life {
+    impl TestBoard {
         fn new(operator: Operator) -> Self {
             let id = BoardId::new("b").unwrap();
             let board = BoardState::new(id, Rules::default(), LogIndex(1));
             let mut life = Self { board, names: Names::default(), index: 1 };
             let windows = Window::ALL.into_iter().collect();
             let rules = Rules { operator, windows, seasons_kept: 400, ..Rules::default() };
-            let by = life.by(0);
+            let by = life.context(0);
             life.board
-                .change(&life.names, &RulesChange::from(&rules), DROPPED_AT_ONCE, by)
+                .change_rules(&life.names, &RulesChange::from(&rules), DROPPED_AT_ONCE, by)
                 .unwrap();
             life
         }
 
-        fn by(&mut self, now: u64) -> By {
+        fn context(&mut self, now: u64) -> ApplyContext {
             self.index += 1;
-            By { index: LogIndex(self.index), now: Timestamp(now) }
+            ApplyContext { index: LogIndex(self.index), now: Timestamp(now) }
         }
 
         fn submit(&mut self, now: u64, player: &str, score: i64) {
-            let by = self.by(now);
+            let by = self.context(now);
             let score = Score::new(score).unwrap();
             let submission = Submission { player, score, metadata: None };
-            self.board.turn(by);
+            self.board.roll_over_seasons(by);
             self.board.submit(&mut self.names, &submission, None, by);
         }
 
         fn set_time(&mut self, now: u64) {
-            let by = self.by(now);
+            let by = self.context(now);
             self.board.set_time(&mut self.names, by);
         }
 
-        fn seasons(&self) -> Vec<Told> {
-            let board = self.board.with(&self.names);
+        fn seasons(&self) -> Vec<SeasonSummary> {
+            let board = self.board.view(&self.names);
             let rows = |season: crate::board::Season<'_>| {
                 let rows = season.scores();
                 rows.rows_at(0).map(|it| (it.player.to_owned(), it.place.score.get())).collect()
@@ -119,16 +126,16 @@ mod tests {
         }
     }
 
-    fn season(name: &str, open: bool, rows: &[(&str, i64)]) -> Told {
+    fn season(name: &str, open: bool, rows: &[(&str, i64)]) -> SeasonSummary {
         let rows = rows.iter().map(|(player, score)| ((*player).to_owned(), *score));
         (name.to_owned(), open, rows.collect())
     }
 
     #[test]
-    fn what_was_gathered_while_the_time_was_ahead_counts_for_today() {
+    fn time_reset_merges_future_scores_into_current_seasons() {
         for (operator, ann) in [(Operator::Sum, 150), (Operator::Latest, 50), (Operator::Best, 100)]
         {
-            let mut life = Life::new(operator);
+            let mut life = TestBoard::new(operator);
             life.submit(DAY, "old", 1);
             life.submit(2 * DAY, "ann", 100);
             life.submit(42 * DAY, "ann", 50);
@@ -148,14 +155,14 @@ mod tests {
             // The next day begins when it should.
             life.submit(3 * DAY, "cat", 7);
             assert!(life.seasons()[0].1);
-            let day = life.board.with(&life.names).season("day").unwrap();
+            let day = life.board.view(&life.names).season("day").unwrap();
             assert_eq!((day.name(), day.scores().len()), ("1970-01-04", 1));
         }
     }
 
     #[test]
-    fn a_season_of_a_day_that_was_still_to_come_makes_room_for_that_day() {
-        let mut life = Life::new(Operator::Sum);
+    fn ended_future_season_is_replaced_when_its_day_arrives() {
+        let mut life = TestBoard::new(Operator::Sum);
         life.submit(0, "ann", 1);
         life.submit(2 * DAY, "bea", 2);
         life.submit(3 * DAY, "cat", 3);
@@ -167,8 +174,8 @@ mod tests {
     }
 
     #[test]
-    fn sums_that_are_too_much_together_are_no_panic() {
-        let mut life = Life::new(Operator::Sum);
+    fn time_reset_with_overflowing_sums_does_not_panic() {
+        let mut life = TestBoard::new(Operator::Sum);
         let most = Score::MAX.get();
         life.submit(0, "ann", most);
         life.submit(0, "ann", -most);

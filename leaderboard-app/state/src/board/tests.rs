@@ -20,20 +20,20 @@ fn submission(player: &str, points: i64) -> Submission<'_> {
     Submission { player, score: score(points), metadata: None }
 }
 
-fn by(index: u64, now: u64) -> By {
-    By { index: LogIndex(index), now: Timestamp(now) }
+fn context(index: u64, now: u64) -> ApplyContext {
+    ApplyContext { index: LogIndex(index), now: Timestamp(now) }
 }
 
-fn board(rules: &Rules) -> (BoardState, Names) {
+fn new_board(rules: &Rules) -> (BoardState, Names) {
     let names = Names::default();
     let id = BoardId::new("b").unwrap();
     let mut board = BoardState::new(id, Rules::default(), LogIndex(1));
-    board.change(&names, &RulesChange::from(rules), DROPPED_AT_ONCE, by(1, 0)).unwrap();
+    board.change_rules(&names, &RulesChange::from(rules), DROPPED_AT_ONCE, context(1, 0)).unwrap();
     (board, names)
 }
 
 /// Computes the scores of all players from the submissions in a span of time.
-fn worked_out(rules: &Rules, submitted: &[(u64, String, i64)]) -> BTreeMap<String, i64> {
+fn expected_scores(rules: &Rules, submitted: &[(u64, String, i64)]) -> BTreeMap<String, i64> {
     let mut scores: BTreeMap<String, i64> = BTreeMap::new();
     for (_, player, points) in submitted {
         let points = *points;
@@ -57,11 +57,11 @@ fn worked_out(rules: &Rules, submitted: &[(u64, String, i64)]) -> BTreeMap<Strin
     scores
 }
 
-fn scores(scores: Scores<'_>) -> BTreeMap<String, i64> {
+fn scores_by_player(scores: Scores<'_>) -> BTreeMap<String, i64> {
     scores.rows_at(0).map(|row| (row.player.to_owned(), row.place.score.get())).collect()
 }
 
-fn rules() -> impl Strategy<Value = Rules> {
+fn arb_rules() -> impl Strategy<Value = Rules> {
     (prop::sample::select(&OPERATORS), prop::sample::select(&ORDERS)).prop_map(
         |(operator, order)| Rules {
             operator,
@@ -78,27 +78,27 @@ proptest! {
     /// time.
     #[test]
     fn each_score_counts_in_one_season_of_each_kind(
-        rules in rules(),
+        rules in arb_rules(),
         steps in prop::collection::vec((0..60 * HOUR, "[a-d]", -3_i64..=3), 1..60),
     ) {
-        let (mut board, mut names) = board(&rules);
+        let (mut board, mut names) = new_board(&rules);
         let mut submitted = Vec::new();
         let mut now = 0;
         for (index, (pause, player, points)) in (2..).zip(steps) {
             now += pause;
-            board.turn(by(index, now));
-            board.submit(&mut names, &submission(&player, points), None, by(index, now));
+            board.roll_over_seasons(context(index, now));
+            board.submit(&mut names, &submission(&player, points), None, context(index, now));
             submitted.push((now, player, points));
         }
-        let board = board.with(&names);
-        prop_assert_eq!(scores(board.all_time()), worked_out(&rules, &submitted));
+        let board = board.view(&names);
+        prop_assert_eq!(scores_by_player(board.all_time()), expected_scores(&rules, &submitted));
         for window in Window::ALL {
             let mut players = 0;
             for season in board.seasons().filter(|it| it.kind() == SeasonKind::Calendar(window)) {
                 let (from, until) = (season.from().0, season.until().unwrap().0);
                 let is_in = |it: &&(u64, String, i64)| (from..until).contains(&it.0);
                 let of_season: Vec<_> = submitted.iter().filter(is_in).cloned().collect();
-                prop_assert_eq!(scores(season.scores()), worked_out(&rules, &of_season));
+                prop_assert_eq!(scores_by_player(season.scores()), expected_scores(&rules, &of_season));
                 prop_assert_eq!(season.is_open(), (from..until).contains(&now));
                 players += of_season.len();
             }
@@ -108,18 +108,18 @@ proptest! {
 
     /// A full board keeps the best players that it ever had, as long as scores only get better.
     #[test]
-    fn a_full_board_keeps_the_best(
+    fn full_board_keeps_best_scores(
         capacity in 1_u64..5,
         steps in prop::collection::vec(("[a-z]", 0_i64..20), 1..60),
     ) {
         let rules = Rules { capacity: NonZeroU64::new(capacity), ..Rules::default() };
-        let (mut board, mut names) = board(&rules);
-        let (mut free, mut other_names) = self::board(&Rules::default());
+        let (mut board, mut names) = new_board(&rules);
+        let (mut free, mut other_names) = self::new_board(&Rules::default());
         for (index, (player, points)) in (2..).zip(&steps) {
             let submission = submission(player, *points);
-            let outcome = board.submit(&mut names, &submission, None, by(index, 0));
-            free.submit(&mut other_names, &submission, None, by(index, 0));
-            let kept = board.with(&names).all_time();
+            let outcome = board.submit(&mut names, &submission, None, context(index, 0));
+            free.submit(&mut other_names, &submission, None, context(index, 0));
+            let kept = board.view(&names).all_time();
             prop_assert!(kept.len() <= capacity);
             let (Outcome::Added(receipt) | Outcome::NotImproved(receipt)) = outcome else {
                 panic!("{outcome:?}")
@@ -128,18 +128,20 @@ proptest! {
             prop_assert_eq!(row.map_or(0, |row| row.rank), receipt.rank);
             prop_assert_eq!(receipt.of, kept.len());
         }
-        let best = free.with(&other_names).all_time().rows_at(0).take(capacity as usize);
+        let best = free.view(&other_names).all_time().rows_at(0).take(capacity as usize);
         let best: Vec<_> = best.map(|row| row.place.score).collect();
         let kept: Vec<_> =
-            board.with(&names).all_time().rows_at(0).map(|row| row.place.score).collect();
+            board.view(&names).all_time().rows_at(0).map(|row| row.place.score).collect();
         prop_assert_eq!(kept, best);
     }
 }
 
 #[test]
-fn a_receipt_tells_whether_the_player_stands_better() {
-    let (mut board, mut names) = board(&Rules { operator: Operator::Latest, ..Rules::default() });
-    let mut submit = |points| board.submit(&mut names, &submission("a", points), None, by(2, 0));
+fn receipt_reports_whether_score_improved() {
+    let (mut board, mut names) =
+        new_board(&Rules { operator: Operator::Latest, ..Rules::default() });
+    let mut submit =
+        |points| board.submit(&mut names, &submission("a", points), None, context(2, 0));
     assert!(matches!(submit(5), Outcome::Added(Receipt { previous: None, rank: 1, of: 1, .. })));
     let receipt = Receipt { previous: Some(score(5)), score: score(3), rank: 1, of: 1 };
     assert_eq!(submit(3), Outcome::NotImproved(receipt));
@@ -147,7 +149,7 @@ fn a_receipt_tells_whether_the_player_stands_better() {
 }
 
 #[test]
-fn what_breaks_a_rule_counts_nowhere() {
+fn rejected_score_changes_no_ranking() {
     let bounds = Bounds { min: score(0), max: score(10) };
     let windows = Windows::NONE.and(Window::Day);
     let rules = Rules {
@@ -157,14 +159,18 @@ fn what_breaks_a_rule_counts_nowhere() {
         metadata_bytes_max: 4,
         ..Rules::default()
     };
-    let (mut board, mut names) = board(&rules);
+    let (mut board, mut names) = new_board(&rules);
     let mut submit = |index: u64, day: u64, points, metadata| {
         let now = Timestamp(day * 24 * HOUR);
-        board.turn(By { index: LogIndex(index), now });
+        board.roll_over_seasons(ApplyContext { index: LogIndex(index), now });
         let submission = Submission { metadata, ..submission("a", points) };
         let before = board.digest();
-        let outcome =
-            board.submit(&mut names, &submission, None, By { index: LogIndex(index), now });
+        let outcome = board.submit(
+            &mut names,
+            &submission,
+            None,
+            ApplyContext { index: LogIndex(index), now },
+        );
         (outcome, board.digest() != before)
     };
     assert!(submit(2, 0, 10, Some("1234")).1);
@@ -177,28 +183,28 @@ fn what_breaks_a_rule_counts_nowhere() {
 }
 
 #[test]
-fn seasons_are_begun_and_ended_by_name() {
+fn new_named_season_ends_previous_one() {
     let season = |name| RulesChange {
         season: Some(Some(SeasonName::new(name).unwrap())),
         ..RulesChange::default()
     };
-    let (mut board, mut names) = board(&Rules::default());
-    board.change(&names, &season("winter"), DROPPED_AT_ONCE, by(2, 5)).unwrap();
-    board.submit(&mut names, &submission("a", 5), board.open_season("winter"), by(3, 6));
-    board.change(&names, &season("spring"), DROPPED_AT_ONCE, by(4, 9)).unwrap();
-    let number = board.open_season("spring");
-    assert_eq!((board.open_season("winter"), number), (None, Some(0)));
-    let outcome = board.submit(&mut names, &submission("a", 3), number, by(5, 10));
+    let (mut board, mut names) = new_board(&Rules::default());
+    board.change_rules(&names, &season("winter"), DROPPED_AT_ONCE, context(2, 5)).unwrap();
+    board.submit(&mut names, &submission("a", 5), board.find_open_season("winter"), context(3, 6));
+    board.change_rules(&names, &season("spring"), DROPPED_AT_ONCE, context(4, 9)).unwrap();
+    let number = board.find_open_season("spring");
+    assert_eq!((board.find_open_season("winter"), number), (None, Some(0)));
+    let outcome = board.submit(&mut names, &submission("a", 3), number, context(5, 10));
     let Outcome::Added(receipt) = outcome else { panic!("{outcome:?}") };
     assert_eq!((receipt.previous, receipt.score), (None, score(3)), "it is about the season");
-    let view = board.with(&names);
+    let view = board.view(&names);
     assert_eq!(view.all_time().rows_at(0).next().unwrap().place.score, score(5));
     let winter = view.season("winter").unwrap();
     assert_eq!((winter.from(), winter.until()), (Timestamp(5), Some(Timestamp(9))));
     assert!(!winter.is_open() && view.season("current").unwrap().is_open());
     assert_eq!(winter.scores().len(), 1);
     assert_eq!(
-        board.change(&names, &season("winter"), DROPPED_AT_ONCE, by(6, 11)),
+        board.change_rules(&names, &season("winter"), DROPPED_AT_ONCE, context(6, 11)),
         Err(Refusal::SeasonOver)
     );
 }
@@ -206,40 +212,42 @@ fn seasons_are_begun_and_ended_by_name() {
 /// The simulation found this: two seasons with the same name led to a snapshot that no node could
 /// read.
 #[test]
-fn a_day_that_comes_back_goes_on() {
+fn reenabled_daily_window_reopens_same_season() {
     let days = |windows| RulesChange { windows: Some(windows), ..RulesChange::default() };
-    let (mut board, mut names) = board(&Rules::default());
+    let (mut board, mut names) = new_board(&Rules::default());
     let day = Windows::NONE.and(Window::Day);
-    board.change(&names, &days(day), DROPPED_AT_ONCE, by(2, HOUR)).unwrap();
-    board.submit(&mut names, &submission("a", 5), None, by(3, 2 * HOUR));
-    board.change(&names, &days(Windows::NONE), DROPPED_AT_ONCE, by(4, 3 * HOUR)).unwrap();
-    assert!(!board.with(&names).season("1970-01-01").unwrap().is_open());
-    board.change(&names, &days(day), DROPPED_AT_ONCE, by(5, 4 * HOUR)).unwrap();
-    board.submit(&mut names, &submission("b", 6), None, by(6, 5 * HOUR));
-    let seasons: Vec<_> = board.with(&names).seasons().collect();
+    board.change_rules(&names, &days(day), DROPPED_AT_ONCE, context(2, HOUR)).unwrap();
+    board.submit(&mut names, &submission("a", 5), None, context(3, 2 * HOUR));
+    board
+        .change_rules(&names, &days(Windows::NONE), DROPPED_AT_ONCE, context(4, 3 * HOUR))
+        .unwrap();
+    assert!(!board.view(&names).season("1970-01-01").unwrap().is_open());
+    board.change_rules(&names, &days(day), DROPPED_AT_ONCE, context(5, 4 * HOUR)).unwrap();
+    board.submit(&mut names, &submission("b", 6), None, context(6, 5 * HOUR));
+    let seasons: Vec<_> = board.view(&names).seasons().collect();
     assert_eq!((seasons.len(), seasons[0].from(), seasons[0].scores().len()), (1, Timestamp(0), 2));
     assert_eq!(seasons[0].until(), Some(Timestamp(24 * HOUR)));
 }
 
 #[test]
-fn what_scores_mean_stays_as_long_as_there_are_any() {
-    let (mut board, mut names) = board(&Rules::default());
+fn ranking_rules_are_immutable_on_non_empty_board() {
+    let (mut board, mut names) = new_board(&Rules::default());
     let dense = RulesChange { ranking: Some(Ranking::Dense), ..RulesChange::default() };
-    board.change(&names, &dense, DROPPED_AT_ONCE, by(2, 0)).unwrap();
-    board.submit(&mut names, &submission("a", 5), None, by(3, 0));
+    board.change_rules(&names, &dense, DROPPED_AT_ONCE, context(2, 0)).unwrap();
+    board.submit(&mut names, &submission("a", 5), None, context(3, 0));
     let digest = board.digest();
     let ordinal = RulesChange { ranking: Some(Ranking::Ordinal), ..dense.clone() };
     assert_eq!(
-        board.change(&names, &ordinal, DROPPED_AT_ONCE, by(4, 0)),
+        board.change_rules(&names, &ordinal, DROPPED_AT_ONCE, context(4, 0)),
         Err(Refusal::BoardNotEmpty)
     );
-    assert_eq!(board.change(&names, &dense, DROPPED_AT_ONCE, by(5, 0)), Ok(()));
+    assert_eq!(board.change_rules(&names, &dense, DROPPED_AT_ONCE, context(5, 0)), Ok(()));
     assert_eq!(board.digest(), digest);
-    let mut of_votes = BoardState::of_votes();
+    let mut of_votes = BoardState::default_board();
     let few = RulesChange { capacity: Some(NonZeroU64::new(9)), ..RulesChange::default() };
     for change in [dense, few] {
         assert_eq!(
-            of_votes.change(&names, &change, DROPPED_AT_ONCE, by(6, 0)),
+            of_votes.change_rules(&names, &change, DROPPED_AT_ONCE, context(6, 0)),
             Err(Refusal::BoardOfVotes)
         );
     }
@@ -247,39 +255,39 @@ fn what_scores_mean_stays_as_long_as_there_are_any() {
 
 /// A client with the list of the previous season must not apply the changes of this season to it.
 #[test]
-fn how_it_was_is_known_from_the_beginning_and_not_before() {
+fn ranking_history_starts_at_ranking_creation() {
     let rules = Rules { windows: Windows::NONE.and(Window::Day), ..Rules::default() };
-    let (mut board, mut names) = board(&rules);
+    let (mut board, mut names) = new_board(&rules);
     let players = |board: &BoardState, names: &Names, index| {
-        let day = board.with(names).season("day").unwrap().scores();
+        let day = board.view(names).season("day").unwrap().scores();
         Some(day.top_at(LogIndex(index), 10)?.iter().map(|(name, _)| name.len()).sum::<usize>())
     };
     assert_eq!([0, 1, 5].map(|index| players(&board, &names, index)), [None, Some(0), Some(0)]);
-    board.submit(&mut names, &submission("a", 1), None, by(5, 0));
-    let next_day = by(9, 24 * HOUR);
-    board.turn(next_day);
+    board.submit(&mut names, &submission("a", 1), None, context(5, 0));
+    let next_day = context(9, 24 * HOUR);
+    board.roll_over_seasons(next_day);
     board.submit(&mut names, &submission("b", 1), None, next_day);
     assert_eq!([5, 8, 9].map(|index| players(&board, &names, index)), [None, None, Some(1)]);
 
     let ranks = RulesChange { ranking: Some(Ranking::Dense), ..RulesChange::default() };
-    let (mut board, names) = self::board(&rules);
-    board.change(&names, &ranks, DROPPED_AT_ONCE, by(7, 0)).unwrap();
-    let all_time = board.with(&names).all_time();
+    let (mut board, names) = self::new_board(&rules);
+    board.change_rules(&names, &ranks, DROPPED_AT_ONCE, context(7, 0)).unwrap();
+    let all_time = board.view(&names).all_time();
     assert!(all_time.top_at(LogIndex(6), 1).is_none(), "it was ranked in another way");
     assert!(all_time.top_at(LogIndex(7), 1).is_some());
 }
 
 #[test]
-fn a_lower_capacity_removes_as_many_players_as_the_command_allows() {
+fn capacity_reduction_respects_eviction_limit() {
     let rules = Rules { windows: Windows::NONE.and(Window::Day), ..Rules::default() };
-    let (mut board, mut names) = board(&rules);
+    let (mut board, mut names) = new_board(&rules);
     for (index, player) in (2..).zip(["a", "b", "c", "d"]) {
-        board.submit(&mut names, &submission(player, 1), None, by(index, 0));
+        board.submit(&mut names, &submission(player, 1), None, context(index, 0));
     }
     let two = RulesChange { capacity: Some(NonZeroU64::new(2)), ..RulesChange::default() };
-    assert_eq!(board.dropped_by(&two), 4, "two of all time, two of today");
-    assert_eq!(board.change(&names, &two, 3, by(6, 0)), Err(Refusal::TooManyToDrop));
-    assert_eq!(board.change(&names, &two, 4, by(7, 0)), Ok(()));
-    let left = scores(board.with(&names).all_time());
+    assert_eq!(board.count_evictions(&two), 4, "two of all time, two of today");
+    assert_eq!(board.change_rules(&names, &two, 3, context(6, 0)), Err(Refusal::TooManyToDrop));
+    assert_eq!(board.change_rules(&names, &two, 4, context(7, 0)), Ok(()));
+    let left = scores_by_player(board.view(&names).all_time());
     assert_eq!(left.into_keys().collect::<Vec<_>>(), ["a", "b"]);
 }

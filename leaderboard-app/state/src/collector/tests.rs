@@ -8,7 +8,7 @@ use raft_state_machine::{AppliedEntry, LogIndex, StateMachine as _, Timestamp};
 use super::*;
 use crate::board::Submission;
 use crate::leaderboard::Leaderboard;
-use crate::leaderboard::tests::at;
+use crate::leaderboard::tests::log_position;
 use crate::log::change::{Change, Presence};
 use crate::log::condition::Condition;
 use crate::rules::{Rules, RulesChange, SeasonName};
@@ -16,10 +16,10 @@ use crate::types::Score;
 
 fn apply(state: &mut Leaderboard, index: u64, change: &Change<'_>) -> bytes::Bytes {
     let command = change.encode_v2(None, &Condition::Always);
-    state.apply(&AppliedEntry::new(at(index), Timestamp(index), command))
+    state.apply(&AppliedEntry::new(log_position(index), Timestamp(index), command))
 }
 
-fn set(board: &str, capacity: u64, season: Option<String>) -> Change<'_> {
+fn set_board(board: &str, capacity: u64, season: Option<String>) -> Change<'_> {
     let season = season.map(|name| SeasonName::new(&name).unwrap());
     let capacity = NonZeroU64::new(capacity);
     let rules = Rules { capacity, season, seasons_kept: 1, ..Rules::default() };
@@ -33,27 +33,27 @@ fn submit<'a>(board: &'a str, players: &'a [String], score: u64) -> Change<'a> {
 }
 
 /// Every other name is long.
-fn name(number: u64) -> String {
+fn player_name(number: u64) -> String {
     format!("{number:0width$}", width = (number % 2 * 30) as usize)
 }
 
 /// A thousand players for each round.
-fn guests(round: u64) -> Vec<String> {
-    (round * 1000..(round + 1) * 1000).map(name).collect()
+fn players_for_round(round: u64) -> Vec<String> {
+    (round * 1000..(round + 1) * 1000).map(player_name).collect()
 }
 
 #[test]
-fn names_under_churn_stay_few_and_earlier_tops_keep_theirs() {
+fn name_gc_under_churn_bounds_names_and_keeps_history() {
     let mut state = Leaderboard::default();
-    apply(&mut state, 1, &set("b", 1000, None));
+    apply(&mut state, 1, &set_board("b", 1000, None));
     for round in 2..150 {
-        apply(&mut state, round, &submit("b", &guests(round), round));
+        apply(&mut state, round, &submit("b", &players_for_round(round), round));
         // The latest changes have 33,000 of them.
-        assert!(state.parts().0.len() < 60_000, "in round {round}");
+        assert!(state.names_and_boards().0.len() < 60_000, "in round {round}");
         if round > 30 {
             let scores = state.board(&BoardId::new("b").unwrap()).unwrap().all_time();
             let top = scores.top_at(LogIndex(round - 28), 1000).unwrap();
-            assert!(top.iter().map(|(name, _)| *name).eq(&guests(round - 28)));
+            assert!(top.iter().map(|(name, _)| *name).eq(&players_for_round(round - 28)));
         }
     }
 }
@@ -61,42 +61,42 @@ fn names_under_churn_stay_few_and_earlier_tops_keep_theirs() {
 #[test]
 fn names_of_a_deleted_board_or_dropped_season_are_freed() {
     let mut state = Leaderboard::default();
-    apply(&mut state, 1, &set("b", 0, None));
-    apply(&mut state, 2, &submit("b", &guests(0), 1));
-    apply(&mut state, 3, &set("c", 1, Some("s".to_owned())));
-    apply(&mut state, 4, &submit("c", &[name(5000)], 1));
-    apply(&mut state, 5, &set("c", 1, Some("t".to_owned())));
-    apply(&mut state, 6, &submit("c", &[name(5001)], 2));
+    apply(&mut state, 1, &set_board("b", 0, None));
+    apply(&mut state, 2, &submit("b", &players_for_round(0), 1));
+    apply(&mut state, 3, &set_board("c", 1, Some("s".to_owned())));
+    apply(&mut state, 4, &submit("c", &[player_name(5000)], 1));
+    apply(&mut state, 5, &set_board("c", 1, Some("t".to_owned())));
+    apply(&mut state, 6, &submit("c", &[player_name(5001)], 2));
     // A restored state has no latest changes, which would keep the names.
     let mut state = Leaderboard::from_snapshot(&state.to_snapshot()).unwrap();
     apply(&mut state, 7, &Change::DeleteBoard { board: "b" });
-    assert_eq!(state.parts().0.len(), 2);
-    apply(&mut state, 8, &set("c", 1, Some("u".to_owned())));
-    assert_eq!(state.parts().0.len(), 1);
+    assert_eq!(state.names_and_boards().0.len(), 2);
+    apply(&mut state, 8, &set_board("c", 1, Some("u".to_owned())));
+    assert_eq!(state.names_and_boards().0.len(), 1);
 }
 
 proptest! {
     /// One state collects all the time, in small steps, and restarts; the other never does.
     #[test]
-    fn collections_at_any_moment_change_no_reply_and_no_snapshot(
+    fn name_gc_timing_changes_no_reply_or_snapshot(
         steps in prop::collection::vec((0..12_u8, "[a-f]", 0..150_u64, 0..4_u64), 0..120),
     ) {
         let (mut state, mut twin) = (Leaderboard::default(), Leaderboard::default());
         for (index, (kind, board, player, small)) in (1..).zip(&steps) {
-            let players: Vec<_> = (*player..player + 2 + small * 10).map(name).collect();
+            let players: Vec<_> = (*player..player + 2 + small * 10).map(player_name).collect();
             let change = match kind {
-                0..3 => set(board, small * 5, Some(format!("s{index}"))),
+                0..3 => set_board(board, small * 5, Some(format!("s{index}"))),
                 3 => Change::DeleteBoard { board },
                 4 => Change::RemovePlayer { board: None, player: &players[0] },
                 5 => Change::RenamePlayer { player: &players[0], to: &players[1] },
                 _ => submit(board, &players, index / 8),
             };
             let command = change.encode_v2(None, &Condition::Always);
-            let expected = twin.apply_change(at(index), Timestamp(index), &command);
-            prop_assert_eq!(state.apply_change(at(index), Timestamp(index), &command), expected);
-            let (collector, names, boards) = state.collecting();
-            (collector.turnover_left, collector.extra_work, collector.added) = (0, 0, names.added());
-            collector.step(names, boards, &Recent::default());
+            let expected = twin.apply_change(log_position(index), Timestamp(index), &command);
+            prop_assert_eq!(state.apply_change(log_position(index), Timestamp(index), &command), expected);
+            let (collector, names, boards) = state.collector_parts();
+            (collector.turnover_left, collector.extra_work, collector.added) = (0, 0, names.total_added());
+            collector.step(names, boards, &RecentChanges::default());
             if index % 50 == 0 {
                 state = Leaderboard::from_snapshot(&state.to_snapshot()).unwrap();
             }

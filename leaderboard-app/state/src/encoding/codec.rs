@@ -76,15 +76,15 @@ impl<'a> Reader<'a> {
         self.text(len)
     }
 
-    /// Reads a text that [`put_long`] wrote, if it has at most `bytes_max` bytes.
+    /// Reads a text that [`put_long_bytes`] wrote, if it has at most `bytes_max` bytes.
     pub(crate) fn long_text(&mut self, bytes_max: usize) -> Result<&'a str, DecodeError> {
         let len = usize::try_from(self.varint()?).ok().filter(|len| *len <= bytes_max);
         let len = len.ok_or(DecodeError::Damaged("a text is too long"))?;
         self.text(len)
     }
 
-    /// Reads bytes that [`put_long`] wrote.
-    pub(crate) fn long(&mut self) -> Result<&'a [u8], DecodeError> {
+    /// Reads bytes that [`put_long_bytes`] wrote.
+    pub(crate) fn long_bytes(&mut self) -> Result<&'a [u8], DecodeError> {
         let len = usize::try_from(self.varint()?).unwrap_or(usize::MAX);
         self.bytes(len)
     }
@@ -101,7 +101,7 @@ impl<'a> Reader<'a> {
         Ok(bytes)
     }
 
-    pub(crate) const fn end(&self) -> Result<(), DecodeError> {
+    pub(crate) const fn expect_end(&self) -> Result<(), DecodeError> {
         if self.0.is_empty() { Ok(()) } else { Err(DecodeError::Damaged("they go on too long")) }
     }
 }
@@ -115,7 +115,7 @@ pub(crate) fn put_short_text(bytes: &mut impl BufMut, text: &str) {
 }
 
 /// Appends bytes after their length as a varint.
-pub(crate) fn put_long(bytes: &mut impl BufMut, long: &[u8]) {
+pub(crate) fn put_long_bytes(bytes: &mut impl BufMut, long: &[u8]) {
     put_varint(bytes, long.len() as u64);
     bytes.put_slice(long);
 }
@@ -134,7 +134,10 @@ const SMALL_BYTES_MAX: usize = 256;
 
 /// Passes the bytes that `put` writes to `take`, without an allocation. They must not be more than
 /// [`SMALL_BYTES_MAX`].
-pub(crate) fn small<T>(put: impl FnOnce(&mut &mut [u8]), take: impl FnOnce(&[u8]) -> T) -> T {
+pub(crate) fn with_stack_buffer<T>(
+    put: impl FnOnce(&mut &mut [u8]),
+    take: impl FnOnce(&[u8]) -> T,
+) -> T {
     let mut bytes = [0; SMALL_BYTES_MAX];
     let mut room = &mut bytes[..];
     put(&mut room);

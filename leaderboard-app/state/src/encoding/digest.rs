@@ -67,7 +67,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_order_of_updates_does_not_show() {
+    fn digest_is_independent_of_update_order() {
         let mut forwards = Digest::default();
         forwards.add(b"one");
         forwards.add(b"two");
@@ -83,7 +83,7 @@ mod tests {
     }
 
     #[test]
-    fn the_hash_is_fixed_for_ever() {
+    fn digest_hash_is_stable_across_versions() {
         // Replicas of different versions compare digests: this value must never change.
         let mut digest = Digest::default();
         digest.add(b"");

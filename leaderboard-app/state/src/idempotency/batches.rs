@@ -8,12 +8,12 @@ use std::sync::Arc;
 use bytes::BufMut;
 use raft_state_machine::{LogIndex, LogPosition};
 
-use super::is_of_import;
+use super::is_import_key;
 use super::records::{put_outcome, read_outcome};
 use crate::encoding::codec::{self, DecodeError, Reader};
 use crate::encoding::digest::Digest;
 use crate::hash_index::HashIndex;
-use crate::ranking::by_number::ByNumber;
+use crate::ranking::sparse_array::SparseArray;
 use crate::reply::Outcome;
 
 /// The maximum number of scores of a small request.
@@ -65,16 +65,16 @@ impl Batch {
 
     /// Appends the key, the fingerprint, the term and index of the entry, and the packed outcomes
     /// after their length.
-    pub(crate) fn put(&self, bytes: &mut Vec<u8>) {
+    pub(crate) fn encode_into(&self, bytes: &mut Vec<u8>) {
         codec::put_short_text(bytes, &self.key);
         bytes.put_u128_le(self.fingerprint);
         bytes.put_u64_le(self.position.term.0);
         bytes.put_u64_le(self.position.index.0);
-        codec::put_long(bytes, &self.outcomes);
+        codec::put_long_bytes(bytes, &self.outcomes);
     }
 
     /// Creates the record with these packed outcomes, if [`Batch::new`] could have packed them.
-    pub(crate) fn of_packed(
+    pub(crate) fn from_packed(
         key: &str,
         fingerprint: u128,
         position: LogPosition,
@@ -92,14 +92,14 @@ impl Batch {
         Ok(Self { key, fingerprint, position, is_large: count > SMALL_MAX, outcomes })
     }
 
-    fn bytes(&self) -> usize {
+    fn memory_bytes(&self) -> usize {
         RECORD_BYTES + self.key.len() + self.outcomes.len()
     }
 
-    /// The bytes for the digest: `K`, and then those of [`Batch::put`].
-    pub(super) fn hashed(&self) -> Vec<u8> {
+    /// The bytes for the digest: `K`, and then those of [`Batch::encode_into`].
+    pub(super) fn digest_bytes(&self) -> Vec<u8> {
         let mut bytes = vec![b'K'];
-        self.put(&mut bytes);
+        self.encode_into(&mut bytes);
         bytes
     }
 }
@@ -124,14 +124,14 @@ pub(crate) struct Batches {
 /// The records of both rooms. A clone takes O(1).
 #[derive(Clone, Debug, Default)]
 pub(crate) struct BatchRecords {
-    slots: ByNumber<Option<Arc<Batch>>>,
+    slots: SparseArray<Option<Arc<Batch>>>,
     /// The room of small requests, and that of large ones.
-    rooms: [Room; 2],
+    rooms: [RecordQueue; 2],
 }
 
 /// The records of one kind, which are numbered in the order in which they came.
 #[derive(Clone, Copy, Debug, Default)]
-struct Room {
+struct RecordQueue {
     /// The number of the oldest record.
     first: u64,
     len: usize,
@@ -144,19 +144,19 @@ impl BatchRecords {
     }
 
     /// An estimate of the memory of the records.
-    pub(super) const fn bytes(&self) -> usize {
-        self.rooms[0].bytes + self.rooms[1].bytes + self.slots.bytes()
+    pub(super) const fn memory_bytes(&self) -> usize {
+        self.rooms[0].bytes + self.rooms[1].bytes + self.slots.memory_bytes()
     }
 
-    /// The part of [`BatchRecords::bytes`] that is for large requests.
-    pub(crate) const fn large_bytes(&self) -> usize {
+    /// The part of [`BatchRecords::memory_bytes`] that is for large requests.
+    pub(crate) const fn large_batch_bytes(&self) -> usize {
         self.rooms[1].bytes
     }
 
     /// All records: those of small requests, and then those of large ones, each with the oldest
     /// first.
     pub(crate) fn iter(&self) -> impl Iterator<Item = &Batch> {
-        let slots_of = |(room, Room { first, len, .. }): (usize, Room)| {
+        let slots_of = |(room, RecordQueue { first, len, .. }): (usize, RecordQueue)| {
             (first..first + len as u64).map(move |number| slot(room, number))
         };
         let slots = self.rooms.into_iter().enumerate().flat_map(slots_of);
@@ -193,15 +193,15 @@ impl Batches {
     /// Adds the record of a new key, and drops the oldest ones that have no room beside it. `hash`
     /// computes the hash of a key.
     pub(super) fn push(&mut self, batch: Batch, hash: impl Fn(&str) -> u64) {
-        let (room, bytes) = (usize::from(batch.is_large), batch.bytes());
+        let (room, bytes) = (usize::from(batch.is_large), batch.memory_bytes());
         while self.records.rooms[room].len > 0
             && self.records.rooms[room].bytes + bytes > BYTES_MAX[room]
         {
             self.drop_oldest(room, &hash);
         }
-        let Room { first, len, .. } = self.records.rooms[room];
+        let RecordQueue { first, len, .. } = self.records.rooms[room];
         let slot = slot(room, first + len as u64);
-        self.digest.add(&batch.hashed());
+        self.digest.add(&batch.digest_bytes());
         self.numbers.insert(hash(&batch.key), slot);
         self.records.rooms[room].len += 1;
         self.records.rooms[room].bytes += bytes;
@@ -209,7 +209,7 @@ impl Batches {
     }
 
     /// The first record of the small requests, unless it was decided after this entry.
-    pub(super) fn oldest_small_through(&self, index: LogIndex) -> Option<&Batch> {
+    pub(super) fn oldest_small_up_to(&self, index: LogIndex) -> Option<&Batch> {
         let oldest = self.records.get(slot(0, self.records.rooms[0].first))?;
         (oldest.position.index <= index).then_some(oldest)
     }
@@ -217,8 +217,8 @@ impl Batches {
     /// The part of [`IdempotencyTable::trim`](super::IdempotencyTable::trim) for small requests.
     pub(super) fn trim(&mut self, through: LogIndex, count: u64, hash: impl Fn(&str) -> u64) {
         for _ in 0..count.min(self.records.rooms[0].len as u64) {
-            let Some(oldest) = self.oldest_small_through(through) else { break };
-            let kept = is_of_import(&oldest.key).then(|| oldest.clone());
+            let Some(oldest) = self.oldest_small_up_to(through) else { break };
+            let kept = is_import_key(&oldest.key).then(|| oldest.clone());
             self.drop_oldest(0, &hash);
             if let Some(batch) = kept {
                 self.push(batch, &hash);
@@ -229,9 +229,9 @@ impl Batches {
     fn drop_oldest(&mut self, room: usize, hash: impl Fn(&str) -> u64) {
         let slot = slot(room, self.records.rooms[room].first);
         if let Some(batch) = self.records.slots.get_mut(slot).take() {
-            self.digest.remove(&batch.hashed());
+            self.digest.remove(&batch.digest_bytes());
             self.numbers.remove(hash(&batch.key), slot);
-            self.records.rooms[room].bytes -= batch.bytes();
+            self.records.rooms[room].bytes -= batch.memory_bytes();
         }
         self.records.rooms[room].first += 1;
         self.records.rooms[room].len -= 1;
@@ -253,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn the_newest_stay_within_the_memory_that_all_may_take() {
+    fn oldest_batches_are_evicted_at_memory_limit() {
         let hasher = RandomState::new();
         let hash = |key: &str| hasher.hash_one(key);
         let receipt = Receipt { previous: None, score: Score::MAX, rank: 1 << 40, of: 1 << 40 };
@@ -285,14 +285,14 @@ mod tests {
     }
 
     #[test]
-    fn there_is_room_for_what_the_documentation_promises() {
+    fn batch_capacity_matches_documentation() {
         let added = |previous, score, players| {
             let (previous, score) = (Score::new(previous), Score::new(score).unwrap());
             Outcome::Added(Receipt { previous, score, rank: players, of: players })
         };
         let room_for = |key: usize, outcome, count| {
             let batch = batch(&"k".repeat(key), 1, &vec![outcome; count]);
-            BYTES_MAX[usize::from(batch.is_large)] / batch.bytes()
+            BYTES_MAX[usize::from(batch.is_large)] / batch.memory_bytes()
         };
         let usual = added(999_000, 1_000_000, 1_000_000);
         assert!(room_for(36, usual, 4) >= 600_000);

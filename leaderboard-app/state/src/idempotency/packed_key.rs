@@ -20,12 +20,12 @@ pub(crate) struct PackedKey<'a>(&'a [u8]);
 
 impl<'a> PackedKey<'a> {
     /// Packs the key with this text, which must be valid, and passes it to `take`.
-    pub(super) fn with<T>(text: &str, take: impl FnOnce(PackedKey<'_>) -> T) -> T {
+    pub(super) fn with_packed<T>(text: &str, take: impl FnOnce(PackedKey<'_>) -> T) -> T {
         debug_assert!(text.len() <= KEY_CHARACTERS_MAX, "keys are checked before they come here");
         let put = |bytes: &mut &mut [u8]| {
-            let packed = (HAS_FORM..)
-                .zip(FORMS)
-                .find_map(|(form, digits)| Some((form, digits_of(digits, text.as_bytes())?)));
+            let packed = (HAS_FORM..).zip(FORMS).find_map(|(form, digits)| {
+                Some((form, parse_hex_digits(digits, text.as_bytes())?))
+            });
             match packed {
                 Some((form, number)) => {
                     bytes.put_u8(form);
@@ -34,7 +34,7 @@ impl<'a> PackedKey<'a> {
                 None => codec::put_short_text(bytes, text),
             }
         };
-        codec::small(put, |bytes| take(PackedKey(bytes)))
+        codec::with_stack_buffer(put, |bytes| take(PackedKey(bytes)))
     }
 
     /// Splits off the key at the start of the bytes.
@@ -55,7 +55,7 @@ impl<'a> PackedKey<'a> {
     pub(super) fn with_text(self, take: impl FnOnce(&str)) {
         let take =
             |bytes: &[u8]| take(str::from_utf8(&bytes[1..]).expect("it was packed from a text"));
-        codec::small(|bytes| self.put_text(bytes), take);
+        codec::with_stack_buffer(|bytes| self.put_text(bytes), take);
     }
 
     /// Appends the text after its length, like [`codec::put_short_text`].
@@ -79,7 +79,7 @@ impl<'a> PackedKey<'a> {
 }
 
 /// The number that the digits make, if the text has this form.
-fn digits_of(form: &[u8], text: &[u8]) -> Option<u128> {
+fn parse_hex_digits(form: &[u8], text: &[u8]) -> Option<u128> {
     if text.len() != form.len() {
         return None;
     }
@@ -105,10 +105,10 @@ mod tests {
 
     proptest! {
         #[test]
-        fn every_text_comes_back(
+        fn packed_key_round_trips(
             text in "[ -~]{1,128}|lb-[0-9a-f]{32}|lb-[0-9a-f]{31}[ -~]|[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}",
         ) {
-            PackedKey::with(&text, |key| {
+            PackedKey::with_packed(&text, |key| {
                 let mut bytes = Vec::new();
                 key.put_text(&mut bytes);
                 prop_assert_eq!(usize::from(bytes[0]), text.len());
@@ -123,10 +123,10 @@ mod tests {
     }
 
     #[test]
-    fn keys_of_programs_take_17_bytes() {
+    fn uuid_and_hex_keys_pack_into_17_bytes() {
         for text in ["lb-00112233445566778899aabbccddeeff", "6f9619ff-8b86-d011-b42d-00c04fc964ff"]
         {
-            PackedKey::with(text, |key| assert_eq!(key.bytes().len(), 17));
+            PackedKey::with_packed(text, |key| assert_eq!(key.bytes().len(), 17));
         }
     }
 }

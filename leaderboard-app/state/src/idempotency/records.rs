@@ -23,13 +23,13 @@ pub(crate) struct Record<'a> {
 
 impl Record<'_> {
     /// Appends key, fingerprint, timestamp, term, index and outcome, in the format of a snapshot.
-    pub(crate) fn put(&self, bytes: &mut impl BufMut) {
+    pub(crate) fn encode_into(&self, bytes: &mut impl BufMut) {
         self.key.put_text(bytes);
         put_after_key(bytes, self.fingerprint, self.timestamp, self.decision);
     }
 }
 
-/// Appends the part of [`Record::put`] that follows the key.
+/// Appends the part of [`Record::encode_into`] that follows the key.
 pub(super) fn put_after_key(
     bytes: &mut impl BufMut,
     fingerprint: u128,
@@ -40,7 +40,7 @@ pub(super) fn put_after_key(
     bytes.put_u64_le(timestamp.0);
     bytes.put_u64_le(position.term.0);
     bytes.put_u64_le(position.index.0);
-    outcome.put(bytes);
+    outcome.encode_into(bytes);
 }
 
 /// The size of a chunk. All chunks have the same size, so that the memory of a dropped one fits the
@@ -81,7 +81,7 @@ impl Records {
     }
 
     /// The memory of the records.
-    pub(super) fn bytes(&self) -> usize {
+    pub(super) fn memory_bytes(&self) -> usize {
         self.chunks.len() * CHUNK_BYTES
     }
 
@@ -99,20 +99,20 @@ impl Records {
 
     /// Adds a record and returns its number.
     pub(super) fn push(&mut self, record: &Record<'_>) -> u32 {
-        if self.chunks.back().is_none_or(|chunk| !chunk.has_room()) {
+        if self.chunks.back().is_none_or(|chunk| !chunk.has_free_space()) {
             assert!(self.chunks.len() <= usize::from(u16::MAX), "`RECORDS_MAX` is less than that");
             self.chunks.push_back(Arc::new(Chunk::new(record)));
         }
         let last = self.chunks.len() - 1;
         let begin = Arc::make_mut(&mut self.chunks[last]).push(record);
         self.len += 1;
-        self.number(last, begin)
+        self.record_number(last, begin)
     }
 
     /// The oldest record and its number.
     pub(super) fn oldest(&self) -> Option<(u32, Record<'_>)> {
         let (record, _) = self.chunks.front()?.read(self.oldest)?;
-        Some((self.number(0, self.oldest), record))
+        Some((self.record_number(0, self.oldest), record))
     }
 
     pub(super) fn drop_oldest(&mut self) {
@@ -128,24 +128,24 @@ impl Records {
     }
 
     /// Whether the record with this number has this key.
-    pub(super) fn has(&self, number: u32, key: PackedKey<'_>) -> bool {
-        let (chunk, begin) = self.place(number);
+    pub(super) fn has_key_at(&self, number: u32, key: PackedKey<'_>) -> bool {
+        let (chunk, begin) = self.locate(number);
         let bytes = chunk.and_then(|chunk| chunk.bytes.get(begin..));
         bytes.is_some_and(|bytes| bytes.starts_with(key.bytes()))
     }
 
     /// The record with a number that [`push`](Self::push) returned, until it is dropped.
     pub(super) fn get(&self, number: u32) -> Option<Record<'_>> {
-        let (chunk, begin) = self.place(number);
+        let (chunk, begin) = self.locate(number);
         Some(chunk?.read(begin)?.0)
     }
 
-    fn number(&self, chunk: usize, begin: usize) -> u32 {
+    fn record_number(&self, chunk: usize, begin: usize) -> u32 {
         let chunk = self.first.wrapping_add(chunk as u16);
         u32::from(chunk) << 16 | begin as u32
     }
 
-    fn place(&self, number: u32) -> (Option<&Chunk>, usize) {
+    fn locate(&self, number: u32) -> (Option<&Chunk>, usize) {
         let chunk = ((number >> 16) as u16).wrapping_sub(self.first);
         (self.chunks.get(usize::from(chunk)).map(|chunk| &**chunk), (number & 0xffff) as usize)
     }
@@ -158,7 +158,7 @@ impl Chunk {
         Self { timestamp, position, bytes: Vec::new() }
     }
 
-    fn has_room(&self) -> bool {
+    fn has_free_space(&self) -> bool {
         self.bytes.len() + RECORD_BYTES_MAX <= CHUNK_BYTES
     }
 
@@ -234,7 +234,7 @@ pub(super) fn put_outcome(bytes: &mut Vec<u8>, outcome: &Outcome) {
         | Outcome::PlayerRemoved { .. }
         | Outcome::PlayerRenamed { .. } => {
             bytes.push(OTHER);
-            outcome.put(bytes);
+            outcome.encode_into(bytes);
         }
     }
 }
@@ -305,26 +305,26 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::reply::tests::outcome;
+    use crate::reply::tests::arb_outcome;
 
-    type Known = (String, u128, u64, (u64, u64), Outcome);
+    type OwnedRecord = (String, u128, u64, (u64, u64), Outcome);
 
-    fn known() -> impl Strategy<Value = Known> {
+    fn arb_record() -> impl Strategy<Value = OwnedRecord> {
         (
             "[ -~]{1,128}|lb-[0-9a-f]{32}",
             any::<u128>(),
             any::<u64>(),
             any::<(u64, u64)>(),
-            outcome(),
+            arb_outcome(),
         )
     }
 
-    fn with<T>(known: &Known, take: impl FnOnce(&Record<'_>) -> T) -> T {
+    fn with_record<T>(known: &OwnedRecord, take: impl FnOnce(&Record<'_>) -> T) -> T {
         let (key, fingerprint, timestamp, (term, index), outcome) = known;
         let position = LogPosition::new(Term(*term), LogIndex(*index));
         let decision = Decision { position, outcome: *outcome };
         let (fingerprint, timestamp) = (*fingerprint, Timestamp(*timestamp));
-        PackedKey::with(key, |key| take(&Record { key, fingerprint, timestamp, decision }))
+        PackedKey::with_packed(key, |key| take(&Record { key, fingerprint, timestamp, decision }))
     }
 
     proptest! {
@@ -332,11 +332,11 @@ mod tests {
 
         /// Uses several chunks, whose numbers wrap on the way.
         #[test]
-        fn agree_with_a_list(known in prop::collection::vec(known(), 50..100), kept in 0_usize..4_000) {
+        fn packed_records_match_queue_model(known in prop::collection::vec(arb_record(), 50..100), kept in 0_usize..4_000) {
             let mut records = Records { first: u16::MAX - 1, ..Records::default() };
             let mut twin = VecDeque::new();
             for known in known.iter().cycle().take(5_000) {
-                twin.push_back((with(known, |record| records.push(record)), known));
+                twin.push_back((with_record(known, |record| records.push(record)), known));
                 if twin.len() > kept {
                     twin.pop_front();
                     records.drop_oldest();
@@ -346,13 +346,13 @@ mod tests {
                 prop_assert_eq!(oldest.map(|(number, _)| number), twin.front().map(|first| first.0));
             }
             let before = records.clone();
-            with(&known[0], |record| records.push(record));
+            with_record(&known[0], |record| records.push(record));
             prop_assert_eq!(before.iter().count(), twin.len());
             for (record, (number, known)) in before.iter().zip(twin) {
-                with(known, |known| {
+                with_record(known, |known| {
                     prop_assert_eq!(&record, known);
                     prop_assert_eq!(records.get(number), Some(*known));
-                    prop_assert!(records.has(number, known.key));
+                    prop_assert!(records.has_key_at(number, known.key));
                     Ok(())
                 })?;
             }

@@ -5,11 +5,11 @@ use raft_state_machine::Term;
 
 use super::*;
 use crate::idempotency::{Idempotency, IdempotencyKey};
-use crate::log::command::tests::add_vote;
+use crate::log::command::tests::arb_vote;
 use crate::log::command::{AddVote, Command};
 use crate::types::{Player, Score};
 
-pub(crate) fn at(index: u64) -> LogPosition {
+pub(crate) fn log_position(index: u64) -> LogPosition {
     LogPosition::new(Term(1), LogIndex(index))
 }
 
@@ -26,9 +26,9 @@ pub(crate) fn vote(player: &str, delta: i64, key: Option<&str>) -> AddVote {
     vote
 }
 
-fn apply(leaderboard: &mut Leaderboard, index: u64, vote: AddVote) -> Reply {
+fn apply_vote(leaderboard: &mut Leaderboard, index: u64, vote: AddVote) -> Reply {
     let command = Command::AddVote(vote).encode();
-    leaderboard.apply_command(at(index), Timestamp(index), &command)
+    leaderboard.apply_command(log_position(index), Timestamp(index), &command)
 }
 
 fn score_of(leaderboard: &Leaderboard, player: &str) -> Option<i64> {
@@ -37,21 +37,21 @@ fn score_of(leaderboard: &Leaderboard, player: &str) -> Option<i64> {
 }
 
 #[test]
-fn a_repeated_key_counts_once_and_gets_the_first_receipt() {
+fn repeated_key_counts_once_and_replays_receipt() {
     let mut leaderboard = Leaderboard::default();
-    let first = apply(&mut leaderboard, 1, vote("a", 5, Some("k")));
-    apply(&mut leaderboard, 2, vote("b", 9, None));
+    let first = apply_vote(&mut leaderboard, 1, vote("a", 5, Some("k")));
+    apply_vote(&mut leaderboard, 2, vote("b", 9, None));
     let digest = leaderboard.digest();
-    let again = apply(&mut leaderboard, 3, vote("a", 5, Some("k")));
+    let again = apply_vote(&mut leaderboard, 3, vote("a", 5, Some("k")));
     assert_eq!(again, Reply { replayed: true, ..first });
-    assert_eq!(again.position, at(1), "the receipt is the first one, rank and all");
-    let other = apply(&mut leaderboard, 4, vote("a", 6, Some("k")));
+    assert_eq!(again.position, log_position(1), "the receipt is the first one, rank and all");
+    let other = apply_vote(&mut leaderboard, 4, vote("a", 6, Some("k")));
     assert_eq!((other.replayed, other.outcome), (false, Outcome::KeyReused));
     assert_eq!(leaderboard.digest(), digest);
     assert_eq!(score_of(&leaderboard, "a"), Some(5));
 }
 
-fn change(
+fn apply_v2(
     leaderboard: &mut Leaderboard,
     index: u64,
     key: Option<&str>,
@@ -60,10 +60,10 @@ fn change(
 ) -> Replies {
     let key = key.map(|key| IdempotencyKey::new(key).unwrap());
     let command = change.encode_v2(key.as_ref(), condition);
-    leaderboard.apply_change(at(index), Timestamp(index), &command)
+    leaderboard.apply_change(log_position(index), Timestamp(index), &command)
 }
 
-fn scores<'a>(board: &'a str, scores: &[(&'a str, i64)]) -> Change<'a> {
+fn submit_change<'a>(board: &'a str, scores: &[(&'a str, i64)]) -> Change<'a> {
     let score = |(player, score): &(&'a str, i64)| Submission {
         player,
         score: Score::new(*score).unwrap(),
@@ -76,36 +76,36 @@ const ALWAYS: &Condition = &Condition::Always;
 
 /// A delayed copy of the request may arrive when the reason has gone.
 #[test]
-fn refused_scores_stay_refused() {
+fn rejected_scores_stay_rejected_on_retry() {
     let mut leaderboard = Leaderboard::default();
-    let [one, two] = [&[("a", 1)][..], &[("a", 1), ("b", 2)]].map(|rows| scores("b", rows));
+    let [one, two] = [&[("a", 1)][..], &[("a", 1), ("b", 2)]].map(|rows| submit_change("b", rows));
     let (never, unknown) = (Condition::OneOf(Vec::new()), Err(Outcome::UnknownBoard));
     let failed = Err(Outcome::Refused(Refusal::ConditionFailed));
     let rules = RulesChange::default();
     let set = Change::SetBoard { board: "b", presence: Presence::Absent, rules };
     let mut refused = Vec::new();
     for (key, scores) in [("k", &one), ("l", &two)] {
-        let first = change(&mut leaderboard, 1, Some(key), ALWAYS, scores);
+        let first = apply_v2(&mut leaderboard, 1, Some(key), ALWAYS, scores);
         assert_eq!(first.outcomes, unknown);
         refused.push((key, scores, first));
     }
-    change(&mut leaderboard, 2, None, ALWAYS, &set);
+    apply_v2(&mut leaderboard, 2, None, ALWAYS, &set);
     for (key, scores) in [("m", &one), ("n", &two)] {
-        let first = change(&mut leaderboard, 3, Some(key), &never, scores);
+        let first = apply_v2(&mut leaderboard, 3, Some(key), &never, scores);
         assert_eq!(first.outcomes, failed);
         refused.push((key, scores, first));
     }
-    let beyond = scores("default", &[("a", Score::MAX.get()), ("a", 1)]);
-    change(&mut leaderboard, 4, None, ALWAYS, &beyond);
-    let more = scores("default", &[("a", 1), ("a", 2)]);
-    let first = change(&mut leaderboard, 5, Some("o"), ALWAYS, &more);
+    let beyond = submit_change("default", &[("a", Score::MAX.get()), ("a", 1)]);
+    apply_v2(&mut leaderboard, 4, None, ALWAYS, &beyond);
+    let more = submit_change("default", &[("a", 1), ("a", 2)]);
+    let first = apply_v2(&mut leaderboard, 5, Some("o"), ALWAYS, &more);
     assert!(first.outcomes.as_ref().unwrap().iter().all(Outcome::is_refusal));
     refused.push(("o", &more, first));
     let remove = Change::RemovePlayer { board: None, player: "a" };
-    change(&mut leaderboard, 6, None, ALWAYS, &remove);
+    apply_v2(&mut leaderboard, 6, None, ALWAYS, &remove);
     let digest = leaderboard.digest();
     for (key, scores, first) in refused {
-        let again = change(&mut leaderboard, 7, Some(key), ALWAYS, scores);
+        let again = apply_v2(&mut leaderboard, 7, Some(key), ALWAYS, scores);
         assert_eq!(again, Replies { replayed: true, ..first }, "{key}");
     }
     assert_eq!(leaderboard.digest(), digest);
@@ -113,42 +113,42 @@ fn refused_scores_stay_refused() {
 
 /// The late copy may come from a node that does not know yet that all members know version 3.
 #[test]
-fn refused_change_of_version_3_refuses_late_copies_of_all_versions() {
+fn v3_rejection_is_replayed_for_retries_of_any_version() {
     let mut leaderboard = Leaderboard::default();
     let key = IdempotencyKey::new("k").unwrap();
     let remove = Change::RemovePlayer { board: None, player: "a" };
     let third = remove.encode_v3(Some(&key), ALWAYS, None);
-    let refused = leaderboard.apply_change(at(1), Timestamp(1), &third);
-    change(&mut leaderboard, 2, None, ALWAYS, &scores("default", &[("a", 1)]));
+    let refused = leaderboard.apply_change(log_position(1), Timestamp(1), &third);
+    apply_v2(&mut leaderboard, 2, None, ALWAYS, &submit_change("default", &[("a", 1)]));
     for copy in [remove.encode(Some(&key)), remove.encode_v2(Some(&key), ALWAYS), third] {
-        let late = leaderboard.apply_change(at(3), Timestamp(3), &copy);
+        let late = leaderboard.apply_change(log_position(3), Timestamp(3), &copy);
         assert_eq!(late, Replies { replayed: true, ..refused.clone() });
     }
     assert_eq!(score_of(&leaderboard, "a"), Some(1));
 }
 
 #[test]
-fn veto_after_the_change_was_made_gets_the_first_answer() {
+fn vetoed_retry_of_applied_change_replays_first_reply() {
     let mut leaderboard = Leaderboard::default();
     let key = IdempotencyKey::new("k").unwrap();
     let rules = RulesChange::default();
     let set = Change::SetBoard { board: "b", presence: Presence::Either, rules };
     for veto in [None, Some(Refusal::TooManyBoards)] {
         let command = set.encode_v3(Some(&key), ALWAYS, veto);
-        let replies = leaderboard.apply_change(at(1), Timestamp(1), &command);
+        let replies = leaderboard.apply_change(log_position(1), Timestamp(1), &command);
         assert_eq!(replies.single(), Some(Outcome::BoardCreated));
     }
 }
 
 /// Logs have such entries, and must replay to the state that they had.
 #[test]
-fn refused_change_of_version_2_is_decided_anew() {
+fn rejected_v2_change_is_reevaluated_on_retry() {
     let mut leaderboard = Leaderboard::default();
     let remove = Change::RemovePlayer { board: None, player: "a" };
-    let refused = change(&mut leaderboard, 1, Some("k"), ALWAYS, &remove);
+    let refused = apply_v2(&mut leaderboard, 1, Some("k"), ALWAYS, &remove);
     assert_eq!(refused.single(), Some(Outcome::Refused(Refusal::UnknownPlayer)));
-    change(&mut leaderboard, 2, None, ALWAYS, &scores("default", &[("a", 1)]));
-    let removed = change(&mut leaderboard, 3, Some("k"), ALWAYS, &remove);
+    apply_v2(&mut leaderboard, 2, None, ALWAYS, &submit_change("default", &[("a", 1)]));
+    let removed = apply_v2(&mut leaderboard, 3, Some("k"), ALWAYS, &remove);
     assert_eq!(
         (removed.replayed, removed.single()),
         (false, Some(Outcome::PlayerRemoved { boards: 1 }))
@@ -158,7 +158,7 @@ fn refused_change_of_version_2_is_decided_anew() {
 /// Index, timestamp and command of the entries in a log that commit `706cc769` wrote, and the digest
 /// that it reported. The log has a deletion that is refused, and later made under the same key.
 #[test]
-fn log_of_version_2_replays_to_the_digest_that_it_had() {
+fn v2_log_replays_to_original_digest() {
     let mut leaderboard = Leaderboard::default();
     for entry in include_str!("version_2.txt").lines() {
         let [index, time, hex] = entry.split(' ').collect::<Vec<_>>()[..] else {
@@ -166,7 +166,8 @@ fn log_of_version_2_replays_to_the_digest_that_it_had() {
         };
         let byte = |at| u8::from_str_radix(&hex[at..at + 2], 16).unwrap();
         let command: Vec<u8> = (0..hex.len()).step_by(2).map(byte).collect();
-        let (position, time) = (at(index.parse().unwrap()), Timestamp(time.parse().unwrap()));
+        let (position, time) =
+            (log_position(index.parse().unwrap()), Timestamp(time.parse().unwrap()));
         leaderboard.apply_change(position, time, &command);
     }
     assert_eq!(leaderboard.digest().to_string(), "0b42bf82407085400b729cadb56d7f1b");
@@ -174,12 +175,12 @@ fn log_of_version_2_replays_to_the_digest_that_it_had() {
 
 /// A snapshot does not tell who was removed before it, and this node's disk may have the name.
 #[test]
-fn a_restored_snapshot_counts_as_a_removal() {
+fn snapshot_restore_advances_last_removal() {
     let mut leaderboard = Leaderboard::default();
     assert_eq!(leaderboard.last_removal(), (0, LogIndex(0)));
-    change(&mut leaderboard, 1, None, ALWAYS, &scores("default", &[("a", 1)]));
+    apply_v2(&mut leaderboard, 1, None, ALWAYS, &submit_change("default", &[("a", 1)]));
     let remove = Change::RemovePlayer { board: None, player: "a" };
-    change(&mut leaderboard, 2, None, ALWAYS, &remove);
+    apply_v2(&mut leaderboard, 2, None, ALWAYS, &remove);
     let before = leaderboard.last_removal();
     assert_eq!(before, (0, LogIndex(2)));
     let restored = leaderboard.restore(&mut &leaderboard.to_snapshot()[..]).unwrap();
@@ -190,29 +191,41 @@ fn a_restored_snapshot_counts_as_a_removal() {
 
 /// An import must not push out the keys of live retries.
 #[test]
-fn several_scores_take_no_place_among_the_keys_of_single_ones() {
+fn batch_keys_are_stored_apart_from_single_keys() {
     let limits = Limits { kept_at_least: 2, kept_at_most: 3, ..Limits::default() };
     let mut leaderboard = Leaderboard::with_limits(limits);
-    apply(&mut leaderboard, 1, vote("a", 5, Some("k")));
+    apply_vote(&mut leaderboard, 1, vote("a", 5, Some("k")));
     let rows = [("a", 5), ("b", Score::MAX.get()), ("a", 1), ("b", 1)];
-    let several = scores("default", &rows);
-    let counted = change(&mut leaderboard, 2, Some("import"), ALWAYS, &several);
+    let several = submit_change("default", &rows);
+    let counted = apply_v2(&mut leaderboard, 2, Some("import"), ALWAYS, &several);
     for index in 3..50 {
         let key = format!("import-{index}");
-        change(&mut leaderboard, index, Some(&key), ALWAYS, &scores("default", &rows[2..3]));
+        apply_v2(
+            &mut leaderboard,
+            index,
+            Some(&key),
+            ALWAYS,
+            &submit_change("default", &rows[2..3]),
+        );
         let key = format!("imports-{index}");
-        change(&mut leaderboard, index, Some(&key), ALWAYS, &scores("default", &rows[2..]));
+        apply_v2(
+            &mut leaderboard,
+            index,
+            Some(&key),
+            ALWAYS,
+            &submit_change("default", &rows[2..]),
+        );
     }
     let digest = leaderboard.digest();
-    let again = change(&mut leaderboard, 50, Some("import"), ALWAYS, &several);
+    let again = apply_v2(&mut leaderboard, 50, Some("import"), ALWAYS, &several);
     assert_eq!(again, Replies { replayed: true, ..counted });
     assert!(matches!(again.outcomes.unwrap()[3], Outcome::OutOfBounds { .. }));
     for other in [&rows[..1], &rows[1..]] {
-        let other = scores("default", other);
-        let refused = change(&mut leaderboard, 51, Some("import"), ALWAYS, &other);
+        let other = submit_change("default", other);
+        let refused = apply_v2(&mut leaderboard, 51, Some("import"), ALWAYS, &other);
         assert_eq!(refused.single(), Some(Outcome::KeyReused));
     }
-    let refused = apply(&mut leaderboard, 52, vote("a", 5, Some("import")));
+    let refused = apply_vote(&mut leaderboard, 52, vote("a", 5, Some("import")));
     assert_eq!(refused.outcome, Outcome::KeyReused);
     assert_eq!(leaderboard.digest(), digest);
     let copy = Leaderboard::from_snapshot(&leaderboard.to_snapshot()).unwrap();
@@ -221,16 +234,16 @@ fn several_scores_take_no_place_among_the_keys_of_single_ones() {
 
 /// A request from before the upgrade may be repeated after it.
 #[test]
-fn what_version_1_has_counted_does_not_count_again() {
+fn v1_batch_retried_as_v2_counts_once() {
     let mut leaderboard = Leaderboard::default();
     let rows = [("a", 5), ("b", 7)];
-    let first = submit(&mut leaderboard, 1, "k", &rows);
-    let again = change(&mut leaderboard, 2, Some("k"), ALWAYS, &scores("default", &rows));
+    let first = submit_v1(&mut leaderboard, 1, "k", &rows);
+    let again = apply_v2(&mut leaderboard, 2, Some("k"), ALWAYS, &submit_change("default", &rows));
     assert_eq!(again, Replies { replayed: true, ..first });
 }
 
 #[test]
-fn a_change_is_made_only_in_the_state_in_which_it_is_wanted() {
+fn change_applies_only_if_precondition_holds() {
     let mut leaderboard = Leaderboard::default();
     let failed = Err(Outcome::Refused(Refusal::ConditionFailed));
     let rules = RulesChange::default();
@@ -239,7 +252,7 @@ fn a_change_is_made_only_in_the_state_in_which_it_is_wanted() {
     let mut index = 0;
     let mut apply = |condition: &Condition, wanted: &Change<'_>| {
         index += 1;
-        let outcomes = change(&mut leaderboard, index, Some("k"), condition, wanted).outcomes;
+        let outcomes = apply_v2(&mut leaderboard, index, Some("k"), condition, wanted).outcomes;
         let board = leaderboard.board(&BoardId::new("b").unwrap());
         (outcomes, Condition::OneOf(board.map(crate::board::Board::digest).into_iter().collect()))
     };
@@ -248,43 +261,48 @@ fn a_change_is_made_only_in_the_state_in_which_it_is_wanted() {
     let (created, before) = apply(ALWAYS, &set);
     assert_eq!(created, Err(Outcome::BoardCreated));
     assert_eq!(apply(&before, &set).0, created, "a repetition gets the first answer");
-    let now = change(&mut leaderboard, 9, None, &before, &scores("b", &[("a", 1)]));
+    let now = apply_v2(&mut leaderboard, 9, None, &before, &submit_change("b", &[("a", 1)]));
     assert!(now.outcomes.is_ok());
     for condition in [&before, &Condition::OneOf(Vec::new())] {
-        let outcomes = change(&mut leaderboard, 10, Some("l"), condition, &delete).outcomes;
+        let outcomes = apply_v2(&mut leaderboard, 10, Some("l"), condition, &delete).outcomes;
         assert_eq!(outcomes, failed);
     }
-    let removed = change(&mut leaderboard, 11, Some("l"), &Condition::Exists, &delete);
+    let removed = apply_v2(&mut leaderboard, 11, Some("l"), &Condition::Exists, &delete);
     assert_eq!(removed.single(), Some(Outcome::BoardDeleted));
 }
 
 #[test]
-fn a_refusal_under_a_key_stays_a_refusal() {
+fn rejected_vote_stays_rejected_on_retry() {
     let mut leaderboard = Leaderboard::default();
-    apply(&mut leaderboard, 1, vote("a", Score::MAX.get(), None));
-    let refused = apply(&mut leaderboard, 2, vote("a", 1, Some("k")));
+    apply_vote(&mut leaderboard, 1, vote("a", Score::MAX.get(), None));
+    let refused = apply_vote(&mut leaderboard, 2, vote("a", 1, Some("k")));
     let outcome = Outcome::OutOfBounds { score: Score::MAX, delta: Score::new(1).unwrap() };
-    assert_eq!(refused, Reply { position: at(2), replayed: false, outcome });
-    apply(&mut leaderboard, 3, vote("a", -10, None));
-    let again = apply(&mut leaderboard, 4, vote("a", 1, Some("k")));
+    assert_eq!(refused, Reply { position: log_position(2), replayed: false, outcome });
+    apply_vote(&mut leaderboard, 3, vote("a", -10, None));
+    let again = apply_vote(&mut leaderboard, 4, vote("a", 1, Some("k")));
     assert_eq!(again, Reply { replayed: true, ..refused });
     assert_eq!(score_of(&leaderboard, "a"), Some(Score::MAX.get() - 10));
 }
 
 #[test]
-fn other_boards_and_unreadable_commands_change_nothing() {
+fn unknown_board_or_undecodable_command_changes_nothing() {
     let mut leaderboard = Leaderboard::default();
     let digest = leaderboard.digest();
     let elsewhere = AddVote { board: BoardId::new("other").unwrap(), ..vote("a", 1, None) };
-    assert_eq!(apply(&mut leaderboard, 1, elsewhere).outcome, Outcome::UnknownBoard);
+    assert_eq!(apply_vote(&mut leaderboard, 1, elsewhere).outcome, Outcome::UnknownBoard);
     for command in [&b""[..], b"\x01", b"\x09\x01", b"garbage"] {
-        let reply = leaderboard.apply_command(at(2), Timestamp(2), command);
+        let reply = leaderboard.apply_command(log_position(2), Timestamp(2), command);
         assert_eq!(reply.outcome, Outcome::Unreadable);
     }
     assert_eq!(leaderboard.digest(), digest);
 }
 
-fn submit(leaderboard: &mut Leaderboard, index: u64, key: &str, scores: &[(&str, i64)]) -> Replies {
+fn submit_v1(
+    leaderboard: &mut Leaderboard,
+    index: u64,
+    key: &str,
+    scores: &[(&str, i64)],
+) -> Replies {
     let scores = scores.iter().map(|(player, score)| Submission {
         player,
         score: Score::new(*score).unwrap(),
@@ -292,49 +310,52 @@ fn submit(leaderboard: &mut Leaderboard, index: u64, key: &str, scores: &[(&str,
     });
     let change = Change::Submit { board: "default", season: None, scores: scores.collect() };
     let command = change.encode(Some(&IdempotencyKey::new(key).unwrap()));
-    leaderboard.apply_change(at(index), Timestamp(index), &command)
+    leaderboard.apply_change(log_position(index), Timestamp(index), &command)
 }
 
 #[test]
-fn several_scores_under_one_key_count_once() {
+fn score_batch_with_same_key_counts_once() {
     let mut leaderboard = Leaderboard::default();
     let scores = [("a", 5), ("b", Score::MAX.get()), ("a", 1)];
-    let first = submit(&mut leaderboard, 1, "k", &scores);
-    let again = submit(&mut leaderboard, 2, "k", &scores);
+    let first = submit_v1(&mut leaderboard, 1, "k", &scores);
+    let again = submit_v1(&mut leaderboard, 2, "k", &scores);
     assert_eq!(again, Replies { replayed: true, ..first.clone() });
     assert_eq!(first.outcomes.unwrap().len(), 3);
     assert_eq!((score_of(&leaderboard, "a"), leaderboard.keys().len()), (Some(6), 3));
     let digest = leaderboard.digest();
     for other in [&scores[..1], &scores[1..], &[("a", 5), ("b", 1), ("a", 1)]] {
-        let refused = submit(&mut leaderboard, 3, "k", other);
+        let refused = submit_v1(&mut leaderboard, 3, "k", other);
         assert_eq!((refused.replayed, refused.outcomes), (false, Err(Outcome::KeyReused)));
     }
-    assert_eq!(apply(&mut leaderboard, 4, vote("a", 5, Some("k"))).outcome, Outcome::KeyReused);
+    assert_eq!(
+        apply_vote(&mut leaderboard, 4, vote("a", 5, Some("k"))).outcome,
+        Outcome::KeyReused
+    );
     assert_eq!(leaderboard.digest(), digest);
 }
 
 /// Clients can compute the keys that are derived from other keys.
 #[test]
-fn a_key_that_was_made_of_another_does_no_harm() {
+fn derived_key_collision_never_counts_twice() {
     let mut leaderboard = Leaderboard::default();
-    let key = idempotency::part("k", 1);
-    apply(&mut leaderboard, 1, vote("z", 1, Some(&key)));
-    let first = submit(&mut leaderboard, 2, "k", &[("a", 1), ("b", 2)]).outcomes.unwrap();
+    let key = idempotency::derive_part_key("k", 1);
+    apply_vote(&mut leaderboard, 1, vote("z", 1, Some(&key)));
+    let first = submit_v1(&mut leaderboard, 2, "k", &[("a", 1), ("b", 2)]).outcomes.unwrap();
     assert!(first.iter().all(|outcome| matches!(outcome, Outcome::Added(_))));
-    let again = submit(&mut leaderboard, 3, "k", &[("a", 1), ("b", 2)]);
+    let again = submit_v1(&mut leaderboard, 3, "k", &[("a", 1), ("b", 2)]);
     assert_eq!(again.outcomes, Ok(vec![first[0], Outcome::KeyReused]));
     assert_eq!(score_of(&leaderboard, "b"), Some(2));
 }
 
 #[test]
-fn boards_come_and_go() {
+fn boards_are_created_changed_and_deleted() {
     let mut leaderboard = Leaderboard::default();
     let start = leaderboard.digest();
     let mut index = 0;
     let mut apply = |change: Change<'_>| {
         index += 1;
         let command = change.encode(None);
-        leaderboard.apply_change(at(index), Timestamp(index), &command).single().unwrap()
+        leaderboard.apply_change(log_position(index), Timestamp(index), &command).single().unwrap()
     };
     let set = |presence| Change::SetBoard { board: "b", presence, rules: RulesChange::default() };
     assert_eq!(apply(set(Presence::Present)), Outcome::UnknownBoard);
@@ -351,35 +372,35 @@ fn boards_come_and_go() {
 }
 
 #[test]
-fn a_player_goes_from_all_boards() {
+fn player_removal_covers_all_boards() {
     let mut leaderboard = Leaderboard::default();
     let rules = RulesChange::default();
     let set = Change::SetBoard { board: "b", presence: Presence::Either, rules };
-    leaderboard.apply_change(at(1), Timestamp(1), &set.encode(None));
+    leaderboard.apply_change(log_position(1), Timestamp(1), &set.encode(None));
     for board in ["b", "default"] {
         let score = Submission { player: "a", score: Score::MAX, metadata: Some("1") };
         let change = Change::Submit { board, season: None, scores: vec![score] };
-        leaderboard.apply_change(at(2), Timestamp(2), &change.encode(None));
+        leaderboard.apply_change(log_position(2), Timestamp(2), &change.encode(None));
     }
     let remove = Change::RemovePlayer { board: None, player: "a" }.encode(None);
-    let removed = leaderboard.apply_change(at(3), Timestamp(3), &remove);
+    let removed = leaderboard.apply_change(log_position(3), Timestamp(3), &remove);
     assert_eq!(removed.single(), Some(Outcome::PlayerRemoved { boards: 2 }));
     assert!(leaderboard.boards().all(|board| board.all_time().is_empty()));
 }
 
 #[test]
-fn keys_are_part_of_the_digest() {
+fn digest_covers_idempotency_keys() {
     let mut with_key = Leaderboard::default();
-    apply(&mut with_key, 1, vote("a", 1, Some("k")));
+    apply_vote(&mut with_key, 1, vote("a", 1, Some("k")));
     let mut without_key = Leaderboard::default();
-    apply(&mut without_key, 1, vote("a", 1, None));
+    apply_vote(&mut without_key, 1, vote("a", 1, None));
     assert_ne!(with_key.digest(), without_key.digest());
 }
 
 proptest! {
     /// Any bytes in any order never cause a panic, and two replicas keep the same digest.
     #[test]
-    fn replicas_agree(
+    fn replicas_with_same_log_have_equal_replies_and_digests(
         commands in prop::collection::vec(
             prop_oneof![
                 3 => ("[ab]", -5_i64..5, prop::option::of("[kl]")).prop_map(
@@ -387,7 +408,7 @@ proptest! {
                         Command::AddVote(vote(&player, delta, key.as_deref())).encode()
                     }
                 ),
-                1 => add_vote().prop_map(|vote| Command::AddVote(vote).encode()),
+                1 => arb_vote().prop_map(|vote| Command::AddVote(vote).encode()),
                 1 => prop::collection::vec(any::<u8>(), 0..80).prop_map(Bytes::from),
             ],
             0..60,
@@ -397,7 +418,7 @@ proptest! {
         let mut one = Leaderboard::with_limits(limits);
         let mut other = Leaderboard::with_limits(limits);
         for (index, command) in (1..).zip(commands) {
-            let entry = AppliedEntry::new(at(index), Timestamp(index), command);
+            let entry = AppliedEntry::new(log_position(index), Timestamp(index), command);
             let answer = one.apply(&entry);
             prop_assert!(Reply::decode(&answer).is_ok());
             prop_assert_eq!(answer, other.apply(&entry));
@@ -407,13 +428,13 @@ proptest! {
 }
 
 #[test]
-fn only_votes_and_a_few_scores_are_quick() {
+fn only_votes_and_small_batches_apply_inline() {
     let key = IdempotencyKey::new("6f9619ff-8b86-d011-b42d-00c04fc964ff").unwrap();
     let is_quick =
         |change: Change<'_>| Leaderboard::is_quick(&change.encode_v2(Some(&key), ALWAYS));
     assert!(Leaderboard::is_quick(&Command::AddVote(vote("a", 1, Some("k"))).encode()));
-    assert!(is_quick(scores("race", &[("alice", 1)])));
-    assert!(!is_quick(scores("race", &[("a", 1); 16])));
+    assert!(is_quick(submit_change("race", &[("alice", 1)])));
+    assert!(!is_quick(submit_change("race", &[("a", 1); 16])));
     assert!(
         !is_quick(Change::Turn) && !is_quick(Change::RemovePlayer { board: None, player: "a" })
     );
@@ -421,22 +442,22 @@ fn only_votes_and_a_few_scores_are_quick() {
 
 impl Leaderboard {
     /// The parts for a step of the collection of names.
-    pub(crate) fn collecting(
+    pub(crate) fn collector_parts(
         &mut self,
-    ) -> (&mut Collector, &mut Names, &BTreeMap<BoardId, BoardState>) {
+    ) -> (&mut NameCollector, &mut Names, &BTreeMap<BoardId, BoardState>) {
         (&mut self.collector, &mut self.names, &self.boards)
     }
 }
 
 /// Applies a request with this many scores under a key.
-fn submit_under(leaderboard: &mut Leaderboard, index: u64, key: &str, scores: usize) -> Replies {
+fn submit_with_key(leaderboard: &mut Leaderboard, index: u64, key: &str, scores: usize) -> Replies {
     let score = Submission { player: "a", score: Score::new(1).unwrap(), metadata: None };
     let submit = Change::Submit { board: "default", season: None, scores: vec![score; scores] };
-    change(leaderboard, index, Some(key), &Condition::Always, &submit)
+    apply_v2(leaderboard, index, Some(key), &Condition::Always, &submit)
 }
 
 #[test]
-fn trim_in_steps_drops_old_keys_but_not_young_large_or_imported_ones() {
+fn key_trim_keeps_recent_large_and_import_keys() {
     let import = |prefix: &str, number: u8| format!("import-{prefix}{number:032x}");
     let requests = [
         (import("of-", 1), 1, true),
@@ -452,7 +473,7 @@ fn trim_in_steps_drops_old_keys_but_not_young_large_or_imported_ones() {
     ];
     let mut state = Leaderboard::default();
     for (index, (key, scores, _)) in (1..).zip(&requests) {
-        submit_under(&mut state, index, key, *scores);
+        submit_with_key(&mut state, index, key, *scores);
     }
     let bytes = |state: &Leaderboard| {
         let mut bytes = Vec::new();
@@ -465,13 +486,13 @@ fn trim_in_steps_drops_old_keys_but_not_young_large_or_imported_ones() {
     for index in [11, 12] {
         assert!(state.keys().has_any_through(trim.through));
         let mut restored = state.restore(&mut &bytes(&state)[..]).unwrap();
-        let entry = AppliedEntry::new(at(index), Timestamp(index), trim.encode());
+        let entry = AppliedEntry::new(log_position(index), Timestamp(index), trim.encode());
         assert_eq!(state.apply(&entry), restored.apply(&entry));
         assert_eq!((state.digest(), bytes(&state)), (restored.digest(), bytes(&restored)));
     }
     assert!(!state.keys().has_any_through(trim.through));
     assert!(state.footprint().keys < before.keys);
     for (index, (key, scores, is_kept)) in (13..).zip(&requests) {
-        assert_eq!(submit_under(&mut state, index, key, *scores).replayed, *is_kept, "{key}");
+        assert_eq!(submit_with_key(&mut state, index, key, *scores).replayed, *is_kept, "{key}");
     }
 }

@@ -59,7 +59,7 @@ mod kind {
 pub(crate) const KIND_MAX: u8 = kind::REMOVE_FROM_SEASON;
 
 /// Whether the command submits scores, and is too short for more than about a dozen.
-pub(crate) fn submits_few(command: &[u8]) -> bool {
+pub(crate) fn is_small_submission(command: &[u8]) -> bool {
     matches!(command, [_, kind::SUBMIT, ..]) && command.len() <= 160
 }
 
@@ -161,7 +161,7 @@ impl<'a> Change<'a> {
     pub fn encode(&self, key: Option<&IdempotencyKey>) -> Bytes {
         let mut bytes = vec![VERSION, self.kind()];
         codec::put_short_text(&mut bytes, key.map_or("", IdempotencyKey::as_str));
-        self.put(&mut bytes);
+        self.encode_into(&mut bytes);
         bytes.into()
     }
 
@@ -171,8 +171,8 @@ impl<'a> Change<'a> {
     pub fn encode_v2(&self, key: Option<&IdempotencyKey>, condition: &Condition) -> Bytes {
         let mut bytes = vec![VERSION_2, self.kind()];
         codec::put_short_text(&mut bytes, key.map_or("", IdempotencyKey::as_str));
-        condition.put(&mut bytes);
-        self.put(&mut bytes);
+        condition.encode_into(&mut bytes);
+        self.encode_into(&mut bytes);
         bytes.into()
     }
 
@@ -188,9 +188,9 @@ impl<'a> Change<'a> {
     ) -> Bytes {
         let mut bytes = vec![VERSION_3, self.kind()];
         codec::put_short_text(&mut bytes, key.map_or("", IdempotencyKey::as_str));
-        condition.put(&mut bytes);
+        condition.encode_into(&mut bytes);
         bytes.put_u8(veto.map_or(0, |refusal| refusal as u8));
-        self.put(&mut bytes);
+        self.encode_into(&mut bytes);
         bytes.into()
     }
 
@@ -231,7 +231,7 @@ impl<'a> Change<'a> {
         }
     }
 
-    fn put(&self, bytes: &mut Vec<u8>) {
+    fn encode_into(&self, bytes: &mut Vec<u8>) {
         match self {
             Self::Submit { board, season, scores } => {
                 codec::put_short_text(bytes, board);
@@ -244,7 +244,7 @@ impl<'a> Change<'a> {
             Self::SetBoard { board, presence, rules } => {
                 codec::put_short_text(bytes, board);
                 bytes.put_u8(*presence as u8);
-                rules.put(bytes);
+                rules.encode_into(bytes);
             }
             Self::DeleteBoard { board } => codec::put_short_text(bytes, board),
             Self::RemovePlayer { board, player } => {
@@ -290,15 +290,15 @@ impl<'a> Change<'a> {
         Ok(match kind {
             kind::SUBMIT => read_submit(reader)?,
             kind::SET_BOARD => {
-                let board = name(reader)?;
+                let board = read_name(reader)?;
                 let presence = PRESENCES.get(usize::from(reader.u8()?)).copied();
                 let presence = presence.ok_or(DecodeError::Damaged("no such presence"))?;
                 Self::SetBoard { board, presence, rules: RulesChange::read(reader)? }
             }
-            kind::DELETE_BOARD => Self::DeleteBoard { board: name(reader)? },
+            kind::DELETE_BOARD => Self::DeleteBoard { board: read_name(reader)? },
             kind::REMOVE_PLAYER => {
-                let board = optional_name(reader)?;
-                Self::RemovePlayer { board, player: name(reader)? }
+                let board = read_optional_name(reader)?;
+                Self::RemovePlayer { board, player: read_name(reader)? }
             }
             kind::TURN => Self::Turn,
             kind::COMPARE => Self::Compare {
@@ -316,14 +316,16 @@ impl<'a> Change<'a> {
                 },
             },
             kind::SET_SCORE => {
-                let (board, season) = (name(reader)?, optional_name(reader)?);
+                let (board, season) = (read_name(reader)?, read_optional_name(reader)?);
                 Self::SetScore { board, season, score: read_score(reader)? }
             }
-            kind::RENAME_PLAYER => Self::RenamePlayer { player: name(reader)?, to: name(reader)? },
+            kind::RENAME_PLAYER => {
+                Self::RenamePlayer { player: read_name(reader)?, to: read_name(reader)? }
+            }
             kind::REMOVE_FROM_SEASON => Self::RemoveFromSeason {
-                board: name(reader)?,
-                season: name(reader)?,
-                player: name(reader)?,
+                board: read_name(reader)?,
+                season: read_name(reader)?,
+                player: read_name(reader)?,
             },
             kind => return Err(DecodeError::UnknownKind(kind)),
         })
@@ -353,19 +355,19 @@ impl<'a> ChangeCommand<'a> {
         let condition =
             if version >= VERSION_2 { Condition::read(&mut reader)? } else { Condition::Always };
         let veto = if version >= VERSION_3 { reader.u8()? } else { 0 };
-        let veto = (veto != 0).then(|| Refusal::of(veto)).transpose()?;
+        let veto = (veto != 0).then(|| Refusal::from_code(veto)).transpose()?;
         // The same request has the same bytes, in all versions.
         let fingerprint = xxh3_128(reader.0) ^ u128::from(kind);
         let asked = match key {
             "" => None,
             key => {
-                IdempotencyKey::check(key)
+                IdempotencyKey::validate(key)
                     .map_err(|_| DecodeError::Damaged("the idempotency key is not valid"))?;
                 Some(Asked { key, fingerprint })
             }
         };
         let change = Change::read(kind, &mut reader)?;
-        reader.end()?;
+        reader.expect_end()?;
         if veto.is_some() && matches!(change, Change::Submit { .. } | Change::SetTime { .. }) {
             return Err(DecodeError::Damaged("this kind of change has no veto"));
         }
@@ -374,8 +376,8 @@ impl<'a> ChangeCommand<'a> {
 }
 
 fn read_submit<'a>(reader: &mut Reader<'a>) -> Result<Change<'a>, DecodeError> {
-    let board = name(reader)?;
-    let season = optional_name(reader)?;
+    let board = read_name(reader)?;
+    let season = read_optional_name(reader)?;
     let count = usize::try_from(reader.varint()?).ok().filter(|n| (1..=SCORES_MAX).contains(n));
     let count = count.ok_or(DecodeError::Damaged("too few scores, or too many"))?;
     let scores = (0..count).map(|_| read_score(reader)).collect::<Result<_, _>>()?;
@@ -385,23 +387,27 @@ fn read_submit<'a>(reader: &mut Reader<'a>) -> Result<Change<'a>, DecodeError> {
 fn put_score(bytes: &mut Vec<u8>, Submission { player, score, metadata }: &Submission<'_>) {
     codec::put_short_text(bytes, player);
     bytes.put_i64_le(score.get());
-    codec::put_long(bytes, metadata.unwrap_or_default().as_bytes());
+    codec::put_long_bytes(bytes, metadata.unwrap_or_default().as_bytes());
 }
 
 fn read_score<'a>(reader: &mut Reader<'a>) -> Result<Submission<'a>, DecodeError> {
-    let (player, score) = (name(reader)?, reader.score()?);
+    let (player, score) = (read_name(reader)?, reader.score()?);
     let metadata = reader.long_text(METADATA_BYTES_MAX.into())?;
     let metadata = Some(metadata).filter(|metadata| !metadata.is_empty());
     Ok(Submission { player, score, metadata })
 }
 
-fn name<'a>(reader: &mut Reader<'a>) -> Result<&'a str, DecodeError> {
+fn read_name<'a>(reader: &mut Reader<'a>) -> Result<&'a str, DecodeError> {
     types::checked(reader.short_text()?)
         .map_err(|_| DecodeError::Damaged("a board, a season or a player has no valid name"))
 }
 
-fn optional_name<'a>(reader: &mut Reader<'a>) -> Result<Option<&'a str>, DecodeError> {
-    if reader.0.first() == Some(&0) { reader.u8().map(|_| None) } else { name(reader).map(Some) }
+fn read_optional_name<'a>(reader: &mut Reader<'a>) -> Result<Option<&'a str>, DecodeError> {
+    if reader.0.first() == Some(&0) {
+        reader.u8().map(|_| None)
+    } else {
+        read_name(reader).map(Some)
+    }
 }
 
 #[cfg(test)]

@@ -61,7 +61,7 @@ impl AddVote {
             codec::put_short_text(bytes, self.player.as_str());
             bytes.put_i64_le(self.delta.get());
         };
-        codec::small(put, xxh3_128)
+        codec::with_stack_buffer(put, xxh3_128)
     }
 }
 
@@ -90,7 +90,7 @@ impl Command {
     /// # Errors
     /// For bytes of a newer version, and for any that no version wrote. Never panics.
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
-        let Vote { board, player, delta, idempotency } = Vote::read(bytes)?;
+        let VoteRef { board, player, delta, idempotency } = VoteRef::read(bytes)?;
         let checked = "it was checked when it was read";
         Ok(Self::AddVote(AddVote {
             board: BoardId::new(board).expect(checked),
@@ -106,7 +106,7 @@ impl Command {
 
 /// Whether this version of the program knows such a command. Unreadable bytes count as known: every
 /// version answers them with [`Outcome::Unreadable`](crate::reply::Outcome).
-pub(crate) fn is_known(bytes: &[u8]) -> bool {
+pub(crate) fn is_supported(bytes: &[u8]) -> bool {
     match bytes {
         [VERSION, kind, ..] => (KIND_ADD_VOTE..=change::KIND_MAX).contains(kind),
         [VERSION_2 | VERSION_3, kind, ..] => (KIND_ADD_VOTE + 1..=change::KIND_MAX).contains(kind),
@@ -124,14 +124,14 @@ pub fn is_vote(bytes: &[u8]) -> bool {
 
 /// A borrowed [`AddVote`]: all that is needed to apply it, without an allocation.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Vote<'a> {
+pub(crate) struct VoteRef<'a> {
     pub(crate) board: &'a str,
     pub(crate) player: &'a str,
     pub(crate) delta: Score,
     pub(crate) idempotency: Option<Asked<'a>>,
 }
 
-impl<'a> Vote<'a> {
+impl<'a> VoteRef<'a> {
     /// Like [`Command::decode`].
     pub(crate) fn read(bytes: &'a [u8]) -> Result<Self, DecodeError> {
         let mut reader = Reader(bytes);
@@ -152,12 +152,12 @@ impl<'a> Vote<'a> {
         let idempotency = match reader.short_text()? {
             "" => None,
             key => {
-                IdempotencyKey::check(key)
+                IdempotencyKey::validate(key)
                     .map_err(|_| DecodeError::Damaged("the idempotency key is not valid"))?;
                 Some(Asked { key, fingerprint: reader.u128()? })
             }
         };
-        reader.end()?;
+        reader.expect_end()?;
         Ok(Self { board, player, delta, idempotency })
     }
 }
@@ -168,7 +168,7 @@ pub(crate) mod tests {
 
     use super::*;
 
-    pub(crate) fn add_vote() -> impl Strategy<Value = AddVote> {
+    pub(crate) fn arb_vote() -> impl Strategy<Value = AddVote> {
         let name = || "[a-zA-Z0-9 äß🎲-]{1,16}";
         let key = prop::option::of(("[ -~]{1,128}", any::<u128>()));
         (name(), name(), Score::MIN.get()..=Score::MAX.get(), key).prop_map(
@@ -186,13 +186,13 @@ pub(crate) mod tests {
 
     proptest! {
         #[test]
-        fn reads_what_it_wrote(vote in add_vote()) {
+        fn command_encoding_round_trips(vote in arb_vote()) {
             let command = Command::AddVote(vote);
             prop_assert_eq!(Command::decode(&command.encode()), Ok(command));
         }
 
         #[test]
-        fn hostile_bytes_are_refused_or_read_back_the_same(
+        fn arbitrary_command_bytes_are_rejected_or_round_trip(
             bytes in prop::collection::vec(any::<u8>(), 0..400),
         ) {
             if let Ok(command) = Command::decode(&bytes) {
@@ -201,8 +201,8 @@ pub(crate) mod tests {
         }
 
         #[test]
-        fn a_damaged_command_is_refused_or_another_one(
-            vote in add_vote(),
+        fn corrupted_command_is_rejected_or_round_trips(
+            vote in arb_vote(),
             at in any::<prop::sample::Index>(),
             byte in any::<u8>(),
             cut in any::<prop::sample::Index>(),
@@ -221,7 +221,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn version_1_stays_readable() {
+    fn v1_command_encoding_stays_readable() {
         let mut vote = AddVote {
             board: BoardId::default(),
             player: Player::new("zoë").unwrap(),
@@ -251,7 +251,7 @@ pub(crate) mod tests {
             (b"\x04\x02", false),
             (b"\x04\x0c", true),
         ] {
-            assert_eq!(is_known(command), known, "{command:?}");
+            assert_eq!(is_supported(command), known, "{command:?}");
         }
     }
 

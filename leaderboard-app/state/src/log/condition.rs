@@ -35,7 +35,7 @@ impl Condition {
         }
     }
 
-    pub(crate) fn put(&self, bytes: &mut Vec<u8>) {
+    pub(crate) fn encode_into(&self, bytes: &mut Vec<u8>) {
         match self {
             Self::Always => codec::put_varint(bytes, 0),
             Self::Exists => codec::put_varint(bytes, 1),

@@ -40,7 +40,7 @@ impl TrimKeys {
     pub fn decode(bytes: &[u8]) -> Option<Result<Self, DecodeError>> {
         let read = |mut reader: Reader<'_>| {
             let trim = Self { through: LogIndex(reader.u64()?), count: reader.u64()? };
-            reader.end().map(|()| trim)
+            reader.expect_end().map(|()| trim)
         };
         bytes.strip_prefix(&HEAD).map(|fields| read(Reader(fields)))
     }

@@ -1,7 +1,7 @@
 //! The latest changes of all rankings, from which a node reconstructs how one of them was a moment
 //! ago. A client that follows a board and loses its connection can continue from there, on any node.
 //!
-//! They belong to a node, not to the replicated state. All rankings share one `Recent`, so a node
+//! They belong to a node, not to the replicated state. All rankings share one `RecentChanges`, so a node
 //! with many boards remembers no more than one with a single board.
 
 use std::collections::VecDeque;
@@ -25,10 +25,10 @@ pub(crate) struct Change {
 
 /// The latest changes of all rankings of a node.
 #[derive(Debug, Default)]
-pub(crate) struct Recent(Mutex<Changes>);
+pub(crate) struct RecentChanges(Mutex<ChangeBuffer>);
 
 #[derive(Debug, Default)]
-struct Changes {
+struct ChangeBuffer {
     /// The last entry of which a change was dropped.
     dropped: LogIndex,
     /// The changes, the oldest first, each with the number of its ranking.
@@ -37,21 +37,21 @@ struct Changes {
     rankings: u64,
 }
 
-impl Recent {
-    fn changes(&self) -> MutexGuard<'_, Changes> {
+impl RecentChanges {
+    fn lock_changes(&self) -> MutexGuard<'_, ChangeBuffer> {
         // Every statement under the lock leaves the data complete.
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Visits the player of each change.
     pub(crate) fn for_each_player(&self, mut visit: impl FnMut(u32)) {
-        for (_, change) in &self.changes().kept {
+        for (_, change) in &self.lock_changes().kept {
             visit(change.player);
         }
     }
 
     fn push(&self, ranking: u64, change: Change) {
-        let mut changes = self.changes();
+        let mut changes = self.lock_changes();
         if changes.kept.len() == CHANGES_KEPT
             && let Some((_, gone)) = changes.kept.pop_front()
         {
@@ -67,13 +67,13 @@ impl Recent {
 pub(crate) struct History {
     /// The last entry that has changed the ranking, if that is known.
     changed: Option<LogIndex>,
-    kept: Option<Kept>,
+    kept: Option<HistoryLink>,
 }
 
 /// Where the changes of a ranking are.
 #[derive(Debug)]
-struct Kept {
-    recent: Arc<Recent>,
+struct HistoryLink {
+    recent: Arc<RecentChanges>,
     /// The number of the ranking in `recent`, which gets all changes after the entry `from`.
     number: u64,
     from: LogIndex,
@@ -92,30 +92,30 @@ impl History {
     }
 
     /// Keeps the changes by the entry `next` and all later ones in `recent`.
-    pub(crate) fn keep_in(&mut self, recent: &Arc<Recent>, next: LogIndex) {
+    pub(crate) fn attach_to(&mut self, recent: &Arc<RecentChanges>, next: LogIndex) {
         if self.kept.is_none() {
-            let mut changes = recent.changes();
+            let mut changes = recent.lock_changes();
             changes.rankings += 1;
             let number = changes.rankings;
             let from = self.changed.unwrap_or(LogIndex(next.0.saturating_sub(1)));
-            self.kept = Some(Kept { recent: Arc::clone(recent), number, from });
+            self.kept = Some(HistoryLink { recent: Arc::clone(recent), number, from });
         }
     }
 
     pub(crate) fn push(&mut self, change: Change) {
         self.changed = Some(change.index);
-        if let Some(Kept { recent, number, .. }) = &self.kept {
+        if let Some(HistoryLink { recent, number, .. }) = &self.kept {
             recent.push(*number, change);
         }
     }
 
     /// All changes after this entry, the latest first; `None` if some of them are not known.
-    pub(crate) fn since(&self, index: LogIndex) -> Option<Vec<Change>> {
+    pub(crate) fn changes_since(&self, index: LogIndex) -> Option<Vec<Change>> {
         if self.changed.is_some_and(|changed| changed <= index) {
             return Some(Vec::new());
         }
-        let Kept { recent, number, from } = self.kept.as_ref()?;
-        let changes = recent.changes();
+        let HistoryLink { recent, number, from } = self.kept.as_ref()?;
+        let changes = recent.lock_changes();
         let is_known = *from <= index && changes.dropped <= index;
         is_known.then(|| {
             let after = changes.kept.iter().rev().take_while(|(_, change)| change.index > index);

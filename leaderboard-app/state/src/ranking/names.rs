@@ -9,42 +9,42 @@ use std::collections::BTreeSet;
 use std::hash::{BuildHasher as _, RandomState};
 use std::sync::Arc;
 
+use super::sparse_array::SparseArray;
 use crate::hash_index::HashIndex;
-use crate::ranking::allocated;
-use crate::ranking::by_number::ByNumber;
+use crate::ranking::arc_allocation_size;
 
 /// A name of up to 16 bytes, padded with zeros, which no name contains; or [`IS_LONG`] for a
 /// longer name. So most names are found with a single access to memory.
-type Cell = [u8; 16];
+type InlineName = [u8; 16];
 
 /// A byte that never occurs in UTF-8.
 const IS_LONG: u8 = 0xff;
 
 /// The names by number, which is all that is needed to read a board. A clone takes O(1).
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Texts {
-    cells: ByNumber<Cell>,
-    long: LongTexts,
+pub(crate) struct NameStore {
+    cells: SparseArray<InlineName>,
+    long: LongNames,
 }
 
-impl Texts {
+impl NameStore {
     /// The name with this number, which must have been assigned.
     pub(crate) fn get(&self, number: u32) -> &str {
-        let bytes = self.bytes(number).expect("only numbers that were given are kept");
+        let bytes = self.name_bytes(number).expect("only numbers that were given are kept");
         std::str::from_utf8(bytes).expect("a name was text when it came")
     }
 
-    fn bytes(&self, number: u32) -> Option<&[u8]> {
+    fn name_bytes(&self, number: u32) -> Option<&[u8]> {
         let cell = self.cells.get(number)?;
         if cell[0] == IS_LONG {
-            return self.long.bytes(number);
+            return self.long.name_bytes(number);
         }
         let len = cell.len() - u128::from_le_bytes(*cell).leading_zeros() as usize / 8;
         Some(&cell[..len])
     }
 
     fn put(&mut self, number: u32, name: &str) {
-        let mut cell = Cell::default();
+        let mut cell = InlineName::default();
         if let Some(room) = cell.get_mut(..name.len()) {
             room.copy_from_slice(name.as_bytes());
         } else {
@@ -66,29 +66,29 @@ const PAGE: u32 = 32;
 /// The size of the table at the start of a page, with the end of each name in two bytes.
 const ENDS_BYTES: usize = 2 * PAGE as usize;
 
-/// Names that do not fit into a [`Cell`].
+/// Names that do not fit into a [`InlineName`].
 #[derive(Clone, Debug, Default)]
-struct LongTexts {
+struct LongNames {
     /// The ends of [`PAGE`] names, and the names, of which those of other numbers are empty. A page
     /// never changes: a new name creates a new page.
-    pages: ByNumber<Option<Arc<[u8]>>>,
+    pages: SparseArray<Option<Arc<[u8]>>>,
     /// The memory of these pages.
     allocated: usize,
 }
 
-impl LongTexts {
-    fn bytes(&self, number: u32) -> Option<&[u8]> {
+impl LongNames {
+    fn name_bytes(&self, number: u32) -> Option<&[u8]> {
         let (ends, texts) =
             self.pages.get(number / PAGE)?.as_ref()?.split_at_checked(ENDS_BYTES)?;
-        texts.get(span(ends, (number % PAGE) as usize))
+        texts.get(byte_range(ends, (number % PAGE) as usize))
     }
 
     fn replace(&mut self, number: u32, name: &str) {
         let page = self.pages.get_mut(number / PAGE);
-        self.allocated -= page.as_ref().map_or(0, |page| allocated(page.len()));
+        self.allocated -= page.as_ref().map_or(0, |page| arc_allocation_size(page.len()));
         let (ends, texts) = page.as_deref().unwrap_or(&[0; ENDS_BYTES]).split_at(ENDS_BYTES);
         let at = (number % PAGE) as usize;
-        let old = span(ends, at);
+        let old = byte_range(ends, at);
         if name.is_empty() && old.len() == texts.len() {
             self.pages.take(number / PAGE);
             return;
@@ -100,23 +100,23 @@ impl LongTexts {
             let later = u16::from_le_bytes([end[0], end[1]]).wrapping_add(moved);
             end.copy_from_slice(&later.to_le_bytes());
         }
-        self.allocated += allocated(new.len());
+        self.allocated += arc_allocation_size(new.len());
         *page = Some(new.into());
     }
 }
 
-fn span(ends: &[u8], at: usize) -> std::ops::Range<usize> {
-    at.checked_sub(1).map_or(0, |before| end(ends, before))..end(ends, at)
+fn byte_range(ends: &[u8], at: usize) -> std::ops::Range<usize> {
+    at.checked_sub(1).map_or(0, |before| end_offset(ends, before))..end_offset(ends, at)
 }
 
-fn end(ends: &[u8], at: usize) -> usize {
+fn end_offset(ends: &[u8], at: usize) -> usize {
     usize::from(u16::from_le_bytes([ends[2 * at], ends[2 * at + 1]]))
 }
 
 /// A search for a name. It keeps the hash, so that each name is hashed only once. It is valid until
 /// the next [`Names::sweep`].
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Search {
+pub(crate) struct NameLookup {
     hash: u64,
     /// The number of the name, if one was found.
     pub(crate) number: Option<u32>,
@@ -127,7 +127,7 @@ pub(crate) struct Search {
 /// The numbers of all names in use, and of those that were not freed yet.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Names {
-    texts: Texts,
+    texts: NameStore,
     numbers: HashIndex,
     /// The hasher has its own secret, so that clients cannot choose names with equal hashes.
     hasher: RandomState,
@@ -146,17 +146,23 @@ pub(crate) struct Names {
 
 impl Names {
     /// The names by number, without the index.
-    pub(crate) const fn texts(&self) -> &Texts {
+    pub(crate) const fn texts(&self) -> &NameStore {
         &self.texts
     }
 
     /// Searches for a name.
-    pub(crate) fn search(&self, name: &str) -> Search {
-        self.go_on(Search { hash: self.hasher.hash_one(name), number: None, seen: 0 }, name)
+    pub(crate) fn look_up(&self, name: &str) -> NameLookup {
+        self.resume_lookup(
+            NameLookup { hash: self.hasher.hash_one(name), number: None, seen: 0 },
+            name,
+        )
     }
 
     /// Begins to search for several names, which is then faster than one by one.
-    pub(crate) fn begin_all<'a>(&self, names: impl Iterator<Item = &'a str>) -> Vec<Search> {
+    pub(crate) fn begin_lookups<'a>(
+        &self,
+        names: impl Iterator<Item = &'a str>,
+    ) -> Vec<NameLookup> {
         // All hashes first: between two reads of memory there must be little to do.
         let hashes: Vec<u64> = names.map(|name| self.hasher.hash_one(name)).collect();
         self.numbers.prefetch(&hashes);
@@ -165,32 +171,32 @@ impl Names {
             hashes.iter().filter_map(|hash| self.numbers.find(*hash, |_| true)).collect();
         let cells = likely.into_iter().filter_map(|number| self.texts.cells.get(number));
         std::hint::black_box(cells.fold(0, |all, cell| all ^ cell[0]));
-        hashes.into_iter().map(|hash| Search { hash, number: None, seen: 0 }).collect()
+        hashes.into_iter().map(|hash| NameLookup { hash, number: None, seen: 0 }).collect()
     }
 
     /// Searches, unless the number is known or no name is new since the last time.
-    pub(crate) fn go_on(&self, search: Search, name: &str) -> Search {
+    pub(crate) fn resume_lookup(&self, search: NameLookup, name: &str) -> NameLookup {
         let seen = self.added;
         if search.number.is_some() || search.seen == seen {
             return search;
         }
-        Search { number: self.find(search.hash, name), seen, ..search }
+        NameLookup { number: self.find(search.hash, name), seen, ..search }
     }
 
     /// The number of a name, if it has one.
     pub(crate) fn number_of(&self, name: &str) -> Option<u32> {
-        self.search(name).number
+        self.look_up(name).number
     }
 
     /// The number of a name. A new name gets a new number.
-    pub(crate) fn number_for(&mut self, name: &str) -> u32 {
-        let mut search = self.search(name);
-        self.number_with(&mut search, name)
+    pub(crate) fn intern(&mut self, name: &str) -> u32 {
+        let mut search = self.look_up(name);
+        self.intern_with_lookup(&mut search, name)
     }
 
     /// The same for a name that was searched for before.
-    pub(crate) fn number_with(&mut self, search: &mut Search, name: &str) -> u32 {
-        *search = self.go_on(*search, name);
+    pub(crate) fn intern_with_lookup(&mut self, search: &mut NameLookup, name: &str) -> u32 {
+        *search = self.resume_lookup(*search, name);
         let number = search.number.unwrap_or_else(|| self.add(search.hash, name));
         search.number = Some(number);
         // The write barrier: the name may enter a ranking that the collection has passed.
@@ -209,7 +215,7 @@ impl Names {
         if self.taken[word] == u64::MAX {
             self.vacant.remove(&word);
         }
-        let number = number_at(word, bit);
+        let number = number_from_bit(word, bit);
         self.texts.put(number, name);
         self.numbers.insert(hash, number);
         self.len += 1;
@@ -223,14 +229,17 @@ impl Names {
     }
 
     /// How many names were ever added.
-    pub(crate) const fn added(&self) -> u64 {
+    pub(crate) const fn total_added(&self) -> u64 {
         self.added
     }
 
     /// An estimate of the memory of the names.
-    pub(crate) const fn bytes(&self) -> usize {
-        let Texts { cells, long } = &self.texts;
-        cells.bytes() + long.pages.bytes() + long.allocated + self.len * HashIndex::NUMBER_BYTES
+    pub(crate) const fn memory_bytes(&self) -> usize {
+        let NameStore { cells, long } = &self.texts;
+        cells.memory_bytes()
+            + long.pages.memory_bytes()
+            + long.allocated
+            + self.len * HashIndex::NUMBER_BYTES
     }
 
     /// Begins a collection: no name is known to be in use.
@@ -256,7 +265,7 @@ impl Names {
             self.len -= count;
         }
         while unused != 0 {
-            let number = number_at(word, unused.trailing_zeros());
+            let number = number_from_bit(word, unused.trailing_zeros());
             self.numbers.remove(self.hasher.hash_one(self.texts.get(number)), number);
             self.texts.remove(number);
             unused &= unused - 1;
@@ -265,11 +274,11 @@ impl Names {
     }
 
     fn find(&self, hash: u64, name: &str) -> Option<u32> {
-        self.numbers.find(hash, |number| self.texts.bytes(number) == Some(name.as_bytes()))
+        self.numbers.find(hash, |number| self.texts.name_bytes(number) == Some(name.as_bytes()))
     }
 }
 
-fn number_at(word: usize, bit: u32) -> u32 {
+fn number_from_bit(word: usize, bit: u32) -> u32 {
     // Four billion players, at 70 bytes each, would need 300 GB of memory.
     u32::try_from(word * 64).expect("four billion players are more than a memory holds") + bit
 }
@@ -281,20 +290,20 @@ mod tests {
     use super::*;
 
     /// Parses the pattern once; a plain text would be parsed for each name.
-    fn name() -> impl Strategy<Value = String> {
+    fn arb_name() -> impl Strategy<Value = String> {
         prop::string::string_regex("[ab]{1,4}|[ab]{15,18}|\\PC{1,16}").unwrap()
     }
 
     proptest! {
         #[test]
-        fn sweep_of_some_names_keeps_the_others_and_clones(
-            rounds in prop::collection::vec(prop::collection::btree_set(name(), 0..100), 1..5),
+        fn name_sweep_keeps_marked_names_and_clones(
+            rounds in prop::collection::vec(prop::collection::btree_set(arb_name(), 0..100), 1..5),
         ) {
             let mut names = Names::default();
             let mut clones = Vec::new();
             for round in &rounds {
                 names.unmark_all();
-                let numbers: Vec<_> = round.iter().map(|name| names.number_for(name)).collect();
+                let numbers: Vec<_> = round.iter().map(|name| names.intern(name)).collect();
                 while names.sweep().is_some() {}
                 prop_assert_eq!(names.len(), round.len());
                 for name in rounds.iter().flatten() {
@@ -307,11 +316,11 @@ mod tests {
             }
             names.unmark_all();
             while names.sweep().is_some() {}
-            prop_assert_eq!(names.bytes(), 0);
+            prop_assert_eq!(names.memory_bytes(), 0);
         }
 
         #[test]
-        fn a_name_keeps_its_number(names in prop::collection::vec(name(), 0..200)) {
+        fn interned_name_keeps_its_number(names in prop::collection::vec(arb_name(), 0..200)) {
             let mut numbers = Names::default();
             let mut twin: Vec<&str> = Vec::new();
             for name in &names {
@@ -319,10 +328,10 @@ mod tests {
                 let known = known.map(|number| u32::try_from(number).unwrap());
                 prop_assert_eq!(numbers.number_of(name), known);
                 let before = numbers.texts().clone();
-                let number = numbers.number_for(name);
+                let number = numbers.intern(name);
                 if known.is_none() {
                     twin.push(name);
-                    prop_assert_ne!(before.bytes(number), Some(name.as_bytes()), "a clone stays as it is");
+                    prop_assert_ne!(before.name_bytes(number), Some(name.as_bytes()), "a clone stays as it is");
                 }
                 prop_assert_eq!(twin[number as usize], name);
             }
@@ -333,11 +342,11 @@ mod tests {
     }
 
     #[test]
-    fn thousands_of_long_names_are_told_apart() {
+    fn long_names_intern_to_distinct_numbers() {
         let name = |number: u32| format!("a player with a long name, and the number {number}");
         let mut names = Names::default();
         for number in 0..3_000 {
-            assert_eq!(names.number_for(&name(number)), number);
+            assert_eq!(names.intern(&name(number)), number);
         }
         for number in 0..3_000 {
             assert_eq!(names.number_of(&name(number)), Some(number));

@@ -75,7 +75,7 @@ impl Default for OrderedIndex {
 impl OrderedIndex {
     /// An estimate of the memory of the index: a leaf, and more leaves that are about three quarters
     /// full.
-    pub(crate) const fn bytes(&self) -> usize {
+    pub(crate) const fn memory_bytes(&self) -> usize {
         size_of::<Keys>() + 28 * self.len()
     }
 
@@ -86,7 +86,7 @@ impl OrderedIndex {
     pub fn from_ascending(keys: impl IntoIterator<Item = Key>) -> Result<Self, NotAscending> {
         let mut builder = Builder::default();
         keys.into_iter().try_for_each(|key| builder.push(key))?;
-        Ok(builder.end())
+        Ok(builder.finish())
     }
 
     /// The number of keys.
@@ -105,7 +105,7 @@ impl OrderedIndex {
     pub fn insert(&mut self, key: Key) -> Option<usize> {
         if self.root.is_full() {
             let below = std::mem::replace(&mut self.root, Self::default().root);
-            self.root = Node::Inner(Arc::new(Inner::above(below, self.len)));
+            self.root = Node::Inner(Arc::new(Inner::new_root(below, self.len)));
         }
         let rank = self.root.insert(key)?;
         self.len += 1;
@@ -148,7 +148,7 @@ impl OrderedIndex {
             }
         }
         let read = nodes.into_iter().map(|node| match node {
-            Node::Leaf(keys) => keys.touch() ^ Arc::strong_count(keys) as u64,
+            Node::Leaf(keys) => keys.prefetch() ^ Arc::strong_count(keys) as u64,
             Node::Inner(_) => 0,
         });
         std::hint::black_box(read.fold(0, |all, one| all ^ one));
@@ -166,7 +166,7 @@ impl OrderedIndex {
                 }
                 Node::Leaf(keys) => {
                     let at = keys.lower_bound(key);
-                    return (before + at, keys.has(at, key));
+                    return (before + at, keys.has_key_at(at, key));
                 }
             }
         }

@@ -17,11 +17,11 @@ pub struct Place {
 
 impl Place {
     /// The key of this place in the index.
-    pub(crate) const fn key(self, order: Order, player: u32) -> Key {
-        Key { score: sorted_by(self.score, order), seq: self.seq, player }
+    pub(crate) const fn index_key(self, order: Order, player: u32) -> Key {
+        Key { score: sort_key(self.score, order), seq: self.seq, player }
     }
 
-    pub(crate) fn of_key(key: Key, order: Order) -> Self {
+    pub(crate) fn from_index_key(key: Key, order: Order) -> Self {
         // Negation is its own inverse.
         let score = Score::new(if matches!(order, Order::Desc) { -key.score } else { key.score });
         Self { score: score.expect("every key was made from a score"), seq: key.seq }
@@ -32,7 +32,7 @@ impl Place {
     }
 }
 
-pub(crate) const fn sorted_by(score: Score, order: Order) -> i64 {
+pub(crate) const fn sort_key(score: Score, order: Order) -> i64 {
     match order {
         Order::Desc => -score.get(),
         Order::Asc => score.get(),

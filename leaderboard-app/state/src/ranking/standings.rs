@@ -6,21 +6,21 @@ use std::sync::Arc;
 use bytes::BufMut;
 use raft_state_machine::LogIndex;
 
-use crate::discard::discard;
+use super::sparse_array::SparseArray;
+use crate::discard::drop_in_background;
 use crate::encoding::codec;
 use crate::encoding::digest::Digest;
-use crate::ranking::allocated;
-use crate::ranking::by_number::ByNumber;
-use crate::ranking::history::{Change, History, Recent};
-use crate::ranking::names::{Names, Texts};
+use crate::ranking::arc_allocation_size;
+use crate::ranking::history::{Change, History, RecentChanges};
+use crate::ranking::names::{NameStore, Names};
 use crate::ranking::ordered_index::{Key, OrderedIndex};
 pub use crate::ranking::place::Place;
-use crate::ranking::place::sorted_by;
+use crate::ranking::place::sort_key;
 use crate::rules::{Order, Ranking, Rules};
 use crate::types::{BoardId, Player, Score};
 
-mod restoring;
-pub(crate) use restoring::Restoring;
+mod builder;
+pub(crate) use builder::StandingsBuilder;
 
 /// With more players to remove than this, [`Standings::keep_best`] builds a new index.
 const REMOVED_ONE_BY_ONE: u64 = 1000;
@@ -64,10 +64,10 @@ pub(crate) struct Standings {
     /// The number of changes so far.
     seq: u64,
     /// The places, by player. A player without a place has the default value, or no value.
-    places: ByNumber<Place>,
+    places: SparseArray<Place>,
     index: OrderedIndex,
     levels: OrderedIndex,
-    metadata: ByNumber<Option<Arc<str>>>,
+    metadata: SparseArray<Option<Arc<str>>>,
     /// The memory of the texts in `metadata`.
     metadata_bytes: usize,
     records_digest: Digest,
@@ -78,21 +78,21 @@ pub(crate) struct Standings {
 impl Standings {
     /// Creates a ranking without players.
     pub(crate) fn new(scope: Scope, rules: &Rules) -> Self {
-        Self::after(scope, rules, 0)
+        Self::empty_at_seq(scope, rules, 0)
     }
 
     /// Creates a ranking without players that has had `seq` changes.
-    fn after(scope: Scope, rules: &Rules, seq: u64) -> Self {
+    fn empty_at_seq(scope: Scope, rules: &Rules, seq: u64) -> Self {
         Self {
             own_digest: scope.digest_after(seq),
             scope,
             order: rules.order,
             ranking: rules.ranking,
             seq,
-            places: ByNumber::default(),
+            places: SparseArray::default(),
             index: OrderedIndex::default(),
             levels: OrderedIndex::default(),
-            metadata: ByNumber::default(),
+            metadata: SparseArray::default(),
             metadata_bytes: 0,
             records_digest: Digest::default(),
             history: History::default(),
@@ -105,7 +105,7 @@ impl Standings {
     }
 
     /// The number of changes so far.
-    pub(crate) const fn changes(&self) -> u64 {
+    pub(crate) const fn change_count(&self) -> u64 {
         self.seq
     }
 
@@ -115,17 +115,17 @@ impl Standings {
     }
 
     /// An estimate of the memory of the ranking, without names. O(1).
-    pub(crate) const fn bytes(&self) -> usize {
-        let indexes = self.index.bytes() + self.levels.bytes();
+    pub(crate) const fn memory_bytes(&self) -> usize {
+        let indexes = self.index.memory_bytes() + self.levels.memory_bytes();
         size_of::<Self>()
             + indexes
-            + self.places.bytes()
-            + self.metadata.bytes()
+            + self.places.memory_bytes()
+            + self.metadata.memory_bytes()
             + self.metadata_bytes
     }
 
     /// The places of all players.
-    pub(crate) const fn places(&self) -> &ByNumber<Place> {
+    pub(crate) const fn places(&self) -> &SparseArray<Place> {
         &self.places
     }
 
@@ -136,15 +136,15 @@ impl Standings {
 
     /// How many players would stand before a new one with this score.
     pub(crate) fn count_not_worse_than(&self, score: Score) -> u64 {
-        self.index.count_before(Key::first_with(sorted_by(score, self.order) + 1)) as u64
+        self.index.count_before(Key::first_with(sort_key(score, self.order) + 1)) as u64
     }
 
     /// How many players have a better score.
     pub(crate) fn count_better_than(&self, score: Score) -> u64 {
-        self.index.count_before(Key::first_with(sorted_by(score, self.order))) as u64
+        self.index.count_before(Key::first_with(sort_key(score, self.order))) as u64
     }
 
-    /// Reads the places that [`put`](Self::put) will change for these scores, so that the processor
+    /// Reads the places that [`encode_into`](Self::encode_into) will change for these scores, so that the processor
     /// waits for all of them together and not for one after the other.
     pub(crate) fn prefetch(&self, rules: &Rules, scores: &[(Option<u32>, Score)]) {
         self.places.prefetch(scores.iter().filter_map(|(player, _)| *player));
@@ -155,30 +155,30 @@ impl Standings {
             return;
         }
         let keys = scores.iter().zip(before).flat_map(|((player, score), before)| {
-            let next = rules.next(before.map(|place| place.score), *score);
+            let next = rules.next_score(before.map(|place| place.score), *score);
             let next = next.map(|score| Place { score, seq: self.seq + 1 });
-            let key = |place: Place| place.key(self.order, player.unwrap_or_default());
+            let key = |place: Place| place.index_key(self.order, player.unwrap_or_default());
             [before.map(key), next.map(key)].into_iter().flatten()
         });
         self.index.prefetch(&keys.collect::<Vec<_>>());
     }
 
     /// Changes the score of a player, and returns the rank.
-    pub(crate) fn put(&mut self, player: u32, name: &str, score: Score, by: LogIndex) -> u64 {
+    pub(crate) fn set_score(&mut self, player: u32, name: &str, score: Score, by: LogIndex) -> u64 {
         let now = Place { score, seq: self.seq + 1 };
         let before = std::mem::replace(self.places.get_mut(player), now);
         if before.exists() {
-            self.index.remove(before.key(self.order, player));
-            self.level_left(before.score);
+            self.index.remove(before.index_key(self.order, player));
+            self.drop_level_if_empty(before.score);
             self.hash_record(Digest::remove, name, before);
         }
-        let key = now.key(self.order, player);
+        let key = now.index_key(self.order, player);
         let position = self.index.insert(key).expect("no change had this number before");
         if self.ranking == Ranking::Dense {
             self.levels.insert(Key::first_with(key.score));
         }
         self.hash_record(Digest::add, name, now);
-        self.changed(Change { index: by, player, before });
+        self.record_change(Change { index: by, player, before });
         self.rank_at(position as u64, score)
     }
 
@@ -186,11 +186,11 @@ impl Standings {
     pub(crate) fn remove(&mut self, player: u32, name: &str, by: LogIndex) -> bool {
         let Some(before) = self.place(player) else { return false };
         self.places.take(player);
-        self.index.remove(before.key(self.order, player));
-        self.level_left(before.score);
+        self.index.remove(before.index_key(self.order, player));
+        self.drop_level_if_empty(before.score);
         self.hash_record(Digest::remove, name, before);
         self.set_metadata(player, name, None);
-        self.changed(Change { index: by, player, before });
+        self.record_change(Change { index: by, player, before });
         true
     }
 
@@ -200,20 +200,20 @@ impl Standings {
         let metadata = self.metadata_of(from.0).map(str::to_owned);
         self.remove(from.0, from.1, by);
         *self.places.get_mut(to.0) = place;
-        let key = place.key(self.order, to.0);
+        let key = place.index_key(self.order, to.0);
         self.index.insert(key).expect("the place has just become free");
         if self.ranking == Ranking::Dense {
             self.levels.insert(Key::first_with(key.score));
         }
         self.hash_record(Digest::add, to.1, place);
         self.set_metadata(to.0, to.1, metadata.as_deref());
-        self.changed(Change { index: by, player: to.0, before: Place::default() });
+        self.record_change(Change { index: by, player: to.0, before: Place::default() });
     }
 
     /// Removes all players after the best `capacity` ones.
-    pub(crate) fn keep_best(&mut self, capacity: u64, texts: &Texts, by: LogIndex) {
+    pub(crate) fn keep_best(&mut self, capacity: u64, texts: &NameStore, by: LogIndex) {
         if self.len().saturating_sub(capacity) > REMOVED_ONE_BY_ONE {
-            return self.cut_to(capacity, texts, by);
+            return self.bulk_truncate(capacity, texts, by);
         }
         while self.len() > capacity {
             let last = self.index.at_rank(self.index.len() - 1).expect("there are some");
@@ -223,7 +223,7 @@ impl Standings {
 
     /// Has the effect of removing all players after the best `capacity` ones one by one, the last
     /// one first, but takes a fraction of the time.
-    fn cut_to(&mut self, capacity: u64, texts: &Texts, by: LogIndex) {
+    fn bulk_truncate(&mut self, capacity: u64, texts: &NameStore, by: LogIndex) {
         let capacity = usize::try_from(capacity).expect("there are more players in memory");
         let kept = || self.index.iter_from(0).take(capacity);
         let ascend = "the players were in order before";
@@ -240,43 +240,43 @@ impl Standings {
             self.hash_record(Digest::remove, name, place);
             self.set_metadata(key.player, name, None);
         }
-        self.count_changes((before.len() - capacity) as u64);
-        self.begin_at(by);
-        discard(before);
+        self.advance_seq((before.len() - capacity) as u64);
+        self.start_history_at(by);
+        drop_in_background(before);
     }
 
-    fn changed(&mut self, change: Change) {
-        self.count_changes(1);
+    fn record_change(&mut self, change: Change) {
+        self.advance_seq(1);
         self.history.push(change);
     }
 
-    fn count_changes(&mut self, changes: u64) {
+    fn advance_seq(&mut self, changes: u64) {
         self.seq += changes;
         self.own_digest = self.scope.digest_after(self.seq);
     }
 
     /// Keeps the changes by the entry `next` and all later ones in `recent`, for
     /// [`Scores::top_at`].
-    pub(crate) fn keep_changes_in(&mut self, recent: &Arc<Recent>, next: LogIndex) {
-        self.history.keep_in(recent, next);
+    pub(crate) fn attach_history(&mut self, recent: &Arc<RecentChanges>, next: LogIndex) {
+        self.history.attach_to(recent, next);
     }
 
     /// Records the entry that created this ranking, without players.
-    pub(crate) fn begin_at(&mut self, index: LogIndex) {
+    pub(crate) fn start_history_at(&mut self, index: LogIndex) {
         self.history = History::beginning_at(index);
     }
 
     /// Drops the history: there will be no changes, so it is not needed.
-    pub(crate) fn close(&mut self) {
+    pub(crate) fn drop_history(&mut self) {
         self.history = History::default();
     }
 
     /// Removes the level of a score that a player has left, if no other player has that score.
-    fn level_left(&mut self, score: Score) {
+    fn drop_level_if_empty(&mut self, score: Score) {
         if self.ranking == Ranking::Dense
             && self.count_better_than(score) == self.count_not_worse_than(score)
         {
-            self.levels.remove(Key::first_with(sorted_by(score, self.order)));
+            self.levels.remove(Key::first_with(sort_key(score, self.order)));
         }
     }
 
@@ -286,7 +286,7 @@ impl Standings {
             Ranking::Ordinal => position,
             Ranking::Competition => self.count_better_than(score),
             Ranking::Dense => {
-                self.levels.count_before(Key::first_with(sorted_by(score, self.order))) as u64
+                self.levels.count_before(Key::first_with(sort_key(score, self.order))) as u64
             }
         }
     }
@@ -294,7 +294,7 @@ impl Standings {
     /// The rank of a player at this place.
     pub(crate) fn rank_of(&self, player: u32, place: Place) -> u64 {
         let position = match self.ranking {
-            Ranking::Ordinal => self.index.count_before(place.key(self.order, player)) as u64,
+            Ranking::Ordinal => self.index.count_before(place.index_key(self.order, player)) as u64,
             Ranking::Competition | Ranking::Dense => 0,
         };
         self.rank_at(position, place.score)
@@ -311,7 +311,7 @@ impl Standings {
             None => self.metadata.take(player),
         };
         if let Some(before) = before {
-            self.metadata_bytes -= allocated(before.len());
+            self.metadata_bytes -= arc_allocation_size(before.len());
             self.hash_metadata(Digest::remove, name, &before);
         }
         if let Some(metadata) = metadata {
@@ -320,7 +320,7 @@ impl Standings {
     }
 
     fn put_metadata(&mut self, player: u32, metadata: &str) -> Option<Arc<str>> {
-        self.metadata_bytes += allocated(metadata.len());
+        self.metadata_bytes += arc_allocation_size(metadata.len());
         self.metadata.get_mut(player).replace(Arc::from(metadata))
     }
 
@@ -331,15 +331,16 @@ impl Standings {
     /// All lines in order, without the first `position` ones.
     pub(crate) fn rows_after<'a>(
         &'a self,
-        texts: &'a Texts,
+        texts: &'a NameStore,
         position: u64,
     ) -> impl Iterator<Item = Row<'a>> {
         let start = usize::try_from(position).unwrap_or(usize::MAX);
-        let mut ranks = Ranks { ranking: self.ranking, last: None };
+        let mut ranks = RankCounter { ranking: self.ranking, last: None };
         self.index.iter_from(start).zip(position..).map(move |(key, position)| {
-            let place = Place::of_key(key, self.order);
+            let place = Place::from_index_key(key, self.order);
             Row {
-                rank: ranks.next(position, place.score, || self.rank_at(position, place.score)),
+                rank: ranks
+                    .next_rank(position, place.score, || self.rank_at(position, place.score)),
                 player: texts.get(key.player),
                 place,
                 metadata: self.metadata_of(key.player),
@@ -354,12 +355,12 @@ impl Standings {
         // Changes come from the newest to the oldest, so the oldest change of a player sets the
         // earlier place.
         let mut moved = HashMap::new();
-        for change in self.history.since(index)? {
+        for change in self.history.changes_since(index)? {
             moved.insert(change.player, change.before);
         }
         let were = moved.iter().filter(|(_, before)| before.exists());
         let mut were: Vec<Key> =
-            were.map(|(player, before)| before.key(self.order, *player)).collect();
+            were.map(|(player, before)| before.index_key(self.order, *player)).collect();
         were.sort_unstable();
         let mut were = were.into_iter().peekable();
         let stayed = self.index.iter_from(0).filter(|key| !moved.contains_key(&key.player));
@@ -376,19 +377,19 @@ impl Standings {
     /// board.
     fn hash_record(&mut self, hash: fn(&mut Digest, &[u8]), name: &str, place: Place) {
         let put = |bytes: &mut &mut [u8]| {
-            self.scope.put(bytes, b'p', b'q');
+            self.scope.encode_into(bytes, b'p', b'q');
             codec::put_short_text(bytes, name);
             bytes.put_i64_le(place.score.get());
             bytes.put_u64_le(place.seq);
         };
-        codec::small(put, |bytes| hash(&mut self.records_digest, bytes));
+        codec::with_stack_buffer(put, |bytes| hash(&mut self.records_digest, bytes));
     }
 
     /// Hashes the metadata of a score: `m`, board, player, metadata. For a season: `n`, and the
     /// season after the board.
     fn hash_metadata(&mut self, hash: fn(&mut Digest, &[u8]), name: &str, metadata: &str) {
         let mut bytes = Vec::new();
-        self.scope.put(&mut bytes, b'm', b'n');
+        self.scope.encode_into(&mut bytes, b'm', b'n');
         codec::put_short_text(&mut bytes, name);
         bytes.extend_from_slice(metadata.as_bytes());
         hash(&mut self.records_digest, &bytes);
@@ -401,14 +402,14 @@ impl Scope {
     fn digest_after(&self, changes: u64) -> Digest {
         let mut digest = Digest::default();
         let put = |bytes: &mut &mut [u8]| {
-            self.put(bytes, b'b', b's');
+            self.encode_into(bytes, b'b', b's');
             bytes.put_u64_le(changes);
         };
-        codec::small(put, |bytes| digest.add(bytes));
+        codec::with_stack_buffer(put, |bytes| digest.add(bytes));
         digest
     }
 
-    fn put(&self, bytes: &mut impl BufMut, of_board: u8, of_season: u8) {
+    fn encode_into(&self, bytes: &mut impl BufMut, of_board: u8, of_season: u8) {
         bytes.put_u8(if self.season.is_some() { of_season } else { of_board });
         codec::put_short_text(bytes, self.board.as_str());
         if let Some(season) = &self.season {
@@ -418,15 +419,15 @@ impl Scope {
 }
 
 /// Computes the ranks of consecutive lines.
-struct Ranks {
+struct RankCounter {
     ranking: Ranking,
     last: Option<(Score, u64)>,
 }
 
-impl Ranks {
+impl RankCounter {
     /// The rank of the next line, which has `position` lines before it. `first` computes the rank
     /// of the first line.
-    fn next(&mut self, position: u64, score: Score, first: impl FnOnce() -> u64) -> u64 {
+    fn next_rank(&mut self, position: u64, score: Score, first: impl FnOnce() -> u64) -> u64 {
         if self.ranking == Ranking::Ordinal {
             return position + 1;
         }
@@ -502,7 +503,7 @@ impl<'a> Scores<'a> {
         // No two players share a place, so the highest possible player number comes after the one
         // that stands there.
         let [before, after] =
-            [0, u32::MAX].map(|player| index.count_before(place.key(*order, player)));
+            [0, u32::MAX].map(|player| index.count_before(place.index_key(*order, player)));
         (before as u64, after as u64)
     }
 
@@ -524,7 +525,7 @@ impl<'a> Scores<'a> {
     #[must_use]
     pub fn top_at(self, index: LogIndex, rows: usize) -> Option<Vec<(&'a str, Place)>> {
         let row = |key: Key| {
-            (self.names.texts().get(key.player), Place::of_key(key, self.standings.order))
+            (self.names.texts().get(key.player), Place::from_index_key(key, self.standings.order))
         };
         Some(self.standings.top_at(index, rows)?.into_iter().map(row).collect())
     }
@@ -540,7 +541,7 @@ impl<'a> Scores<'a> {
     #[must_use]
     pub fn capture(self) -> CapturedScores {
         let mut standings = self.standings.clone();
-        standings.close();
+        standings.drop_history();
         CapturedScores { standings, names: self.names.texts().clone() }
     }
 }
@@ -551,7 +552,7 @@ impl<'a> Scores<'a> {
 #[derive(Debug)]
 pub struct CapturedScores {
     standings: Standings,
-    names: Texts,
+    names: NameStore,
 }
 
 impl CapturedScores {
@@ -565,7 +566,9 @@ impl CapturedScores {
     pub fn into_lines(self) -> Lines {
         let Standings { index, order, metadata, .. } = self.standings;
         let mut lines = (Vec::with_capacity(index.len()), Vec::with_capacity(index.len()));
-        lines.extend(index.iter_from(0).map(|key| (key.player, Place::of_key(key, order).score)));
+        lines.extend(
+            index.iter_from(0).map(|key| (key.player, Place::from_index_key(key, order).score)),
+        );
         Lines { players: lines.0, scores: lines.1, metadata, names: self.names }
     }
 }
@@ -577,8 +580,8 @@ impl CapturedScores {
 pub struct Lines {
     players: Vec<u32>,
     scores: Vec<Score>,
-    metadata: ByNumber<Option<Arc<str>>>,
-    names: Texts,
+    metadata: SparseArray<Option<Arc<str>>>,
+    names: NameStore,
 }
 
 impl Lines {

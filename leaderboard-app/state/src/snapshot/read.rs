@@ -8,7 +8,7 @@ use raft_state_machine::{LogIndex, LogPosition, Term, Timestamp};
 
 use super::source::Source;
 use super::{VERSION, VERSION_1, VERSION_3, VERSION_4};
-use crate::board::{BoardState, SeasonKind, SeasonState, Until};
+use crate::board::{BoardState, SeasonEnd, SeasonKind, SeasonState};
 use crate::board_time::BoardTime;
 use crate::calendar::Window;
 use crate::encoding::codec::{DecodeError, Reader};
@@ -16,7 +16,7 @@ use crate::encoding::digest::Digest;
 use crate::idempotency::{Asked, Batch, Decision, IdempotencyKey, IdempotencyTable, Limits};
 use crate::leaderboard::Leaderboard;
 use crate::ranking::names::Names;
-use crate::ranking::standings::{Place, Restoring, Row, Scope, Standings};
+use crate::ranking::standings::{Place, Row, Scope, Standings, StandingsBuilder};
 use crate::reply::Outcome;
 use crate::rules::{METADATA_BYTES_MAX, Rules, RulesChange, SeasonName};
 use crate::types::{self, BoardId};
@@ -39,8 +39,8 @@ pub struct Contents {
 /// Those of `from`; [`io::ErrorKind::InvalidData`] if it is no whole snapshot.
 pub fn check(from: &mut dyn io::Read) -> io::Result<Contents> {
     let mut decoder = Decoder::new(from, false);
-    let state = decoder.whole();
-    let state = decoder.source.outcome(state)?;
+    let state = decoder.decode_all();
+    let state = decoder.source.to_io_result(state)?;
     let (boards, scores) = (state.boards().len(), decoder.scores);
     Ok(Contents { boards, scores, digest: state.digest() })
 }
@@ -63,11 +63,11 @@ impl<'a> Decoder<'a> {
     }
 
     /// Reads the state and what guards it, up to the last byte.
-    pub(super) fn whole(&mut self) -> Result<Leaderboard, DecodeError> {
-        let state = self.state()?;
+    pub(super) fn decode_all(&mut self) -> Result<Leaderboard, DecodeError> {
+        let state = self.decode_state()?;
         let digest = self.source.read(Reader::u128)?;
         // First, because broken bytes are more likely than a bug.
-        self.source.end()?;
+        self.source.verify_checksum()?;
         if state.digest().get() != digest {
             return Err(DecodeError::Damaged("the state has another digest than the one told"));
         }
@@ -75,7 +75,7 @@ impl<'a> Decoder<'a> {
     }
 
     /// Reads the state before the digest.
-    pub(super) fn state(&mut self) -> Result<Leaderboard, DecodeError> {
+    pub(super) fn decode_state(&mut self) -> Result<Leaderboard, DecodeError> {
         self.version = match self.source.read(Reader::u8)? {
             version @ (VERSION_1 | VERSION | VERSION_3 | VERSION_4) => version,
             version => return Err(DecodeError::UnknownVersion(version)),
@@ -88,7 +88,7 @@ impl<'a> Decoder<'a> {
         let limits = self.source.read(read_limits)?;
         let mut boards: BTreeMap<BoardId, BoardState> = BTreeMap::new();
         for _ in 0..self.source.read(Reader::u64)? {
-            let board = self.board()?;
+            let board = self.decode_board()?;
             if boards.last_key_value().is_some_and(|(last, _)| *last >= board.id) {
                 return Err(DecodeError::Damaged("the boards are not in order"));
             }
@@ -111,13 +111,13 @@ impl<'a> Decoder<'a> {
             }
         }
         if self.version == VERSION_4 {
-            self.batches(&mut keys)?;
+            self.decode_batches(&mut keys)?;
         }
         let names = std::mem::take(&mut self.names);
         Ok(Leaderboard::from_parts(names, boards, keys, BoardTime { behind_ms }))
     }
 
-    fn batches(&mut self, keys: &mut IdempotencyTable) -> Result<(), DecodeError> {
+    fn decode_batches(&mut self, keys: &mut IdempotencyTable) -> Result<(), DecodeError> {
         let count = self.source.read(Reader::u64)?;
         for _ in 0..count {
             let batch = self.source.read(read_batch)?;
@@ -133,7 +133,7 @@ impl<'a> Decoder<'a> {
         Ok(())
     }
 
-    fn board(&mut self) -> Result<BoardState, DecodeError> {
+    fn decode_board(&mut self) -> Result<BoardState, DecodeError> {
         let id = self.source.read(|reader| {
             BoardId::new(reader.short_text()?)
                 .map_err(|_| DecodeError::Damaged("a board has no valid name"))
@@ -141,7 +141,7 @@ impl<'a> Decoder<'a> {
         let scope = Scope { board: id.clone(), season: None };
         if self.version == VERSION_1 {
             let rules = Rules::of_votes();
-            let all_time = self.all_time(scope, &rules)?;
+            let all_time = self.decode_all_time(scope, &rules)?;
             let (open, ended) = (Vec::new(), Vec::new());
             let created = LogIndex::default();
             return Ok(BoardState::from_parts(id, rules, created, all_time, open, ended));
@@ -151,17 +151,17 @@ impl<'a> Decoder<'a> {
         let rules = told.applied_to(&Rules::default());
         let is_of_votes = id == BoardId::default();
         if !rules.are_valid()
-            || told != RulesChange::of_default(&rules)
-            || is_of_votes && !rules.rank_like(&Rules::of_votes())
+            || told != RulesChange::diff_from_default(&rules)
+            || is_of_votes && !rules.has_same_ranking(&Rules::of_votes())
         {
             return Err(DecodeError::Damaged("a board cannot have these rules"));
         }
-        let all_time = self.all_time(scope, &rules)?;
+        let all_time = self.decode_all_time(scope, &rules)?;
         let counts = self.source.read(|reader| Ok([reader.u64()?, reader.u64()?]))?;
         let mut seasons: [Vec<SeasonState>; 2] = [Vec::new(), Vec::new()];
         for (at, count) in counts.into_iter().enumerate() {
             for _ in 0..count {
-                let season = self.season(&id, &rules)?;
+                let season = self.decode_season(&id, &rules)?;
                 let mut others = seasons.iter().flatten();
                 if others.any(|other| other.name == season.name) {
                     return Err(DecodeError::Damaged("a board has a season twice"));
@@ -170,45 +170,53 @@ impl<'a> Decoder<'a> {
             }
         }
         let [open, ended] = seasons;
-        if !could_be_open(&open, &rules) || !ended.iter().all(has_ended) {
+        if !open_seasons_match_rules(&open, &rules) || !ended.iter().all(has_ended) {
             return Err(DecodeError::Damaged("a board has seasons that its rules do not allow"));
         }
         Ok(BoardState::from_parts(id, rules, created, all_time, open, ended))
     }
 
-    fn season(&mut self, board: &BoardId, rules: &Rules) -> Result<SeasonState, DecodeError> {
+    fn decode_season(
+        &mut self,
+        board: &BoardId,
+        rules: &Rules,
+    ) -> Result<SeasonState, DecodeError> {
         let read = |reader: &mut Reader<'_>| read_season(reader, board, rules);
         let mut season = self.source.read(read)?;
         let scope = Scope { board: board.clone(), season: Some(season.name.clone()) };
-        (season.standings, _) = self.ranking(scope, rules)?;
+        (season.standings, _) = self.decode_ranking(scope, rules)?;
         Ok(season)
     }
 
-    fn all_time(&mut self, scope: Scope, rules: &Rules) -> Result<Standings, DecodeError> {
-        let (standings, lines) = self.ranking(scope, rules)?;
+    fn decode_all_time(&mut self, scope: Scope, rules: &Rules) -> Result<Standings, DecodeError> {
+        let (standings, lines) = self.decode_ranking(scope, rules)?;
         self.scores += lines;
         Ok(standings)
     }
 
     /// A ranking, and the number of its lines.
-    fn ranking(&mut self, scope: Scope, rules: &Rules) -> Result<(Standings, u64), DecodeError> {
+    fn decode_ranking(
+        &mut self,
+        scope: Scope,
+        rules: &Rules,
+    ) -> Result<(Standings, u64), DecodeError> {
         let Self { source, names, version, keeps, .. } = self;
         let [changes, lines] = source.read(|reader| Ok([reader.u64()?, reader.u64()?]))?;
-        let mut ranking = Restoring::new(scope, rules, changes)?;
+        let mut ranking = StandingsBuilder::new(scope, rules, changes)?;
         let mut left = lines;
         while left > 0 {
             let rows = source.read_some(left, |reader| read_row(reader, *version))?;
             left -= rows.len() as u64;
             if *keeps {
-                let players = names.begin_all(rows.iter().map(|row| row.player));
+                let players = names.begin_lookups(rows.iter().map(|row| row.player));
                 for (row, mut player) in rows.iter().zip(players) {
-                    ranking.add(row, names.number_with(&mut player, row.player))?;
+                    ranking.add_row(row, names.intern_with_lookup(&mut player, row.player))?;
                 }
             } else {
-                rows.iter().try_for_each(|row| ranking.check(row))?;
+                rows.iter().try_for_each(|row| ranking.check_row(row))?;
             }
         }
-        Ok((ranking.end()?, lines))
+        Ok((ranking.finish()?, lines))
     }
 }
 
@@ -227,22 +235,22 @@ fn read_limit(reader: &mut Reader<'_>) -> Result<usize, DecodeError> {
 }
 
 fn has_ended(season: &SeasonState) -> bool {
-    matches!(season.until, Until::Ended(_))
+    matches!(season.until, SeasonEnd::Ended(_))
 }
 
 /// Whether these open seasons are exactly one of each kind that the rules ask for.
-fn could_be_open(open: &[SeasonState], rules: &Rules) -> bool {
+fn open_seasons_match_rules(open: &[SeasonState], rules: &Rules) -> bool {
     let wanted = rules.windows.iter().count() + usize::from(rules.season.is_some());
     let is_wanted = |(at, season): (usize, &SeasonState)| {
         let is_first = !open[..at].iter().any(|other| other.kind == season.kind);
         is_first
             && match season.kind {
                 SeasonKind::Calendar(window) => {
-                    rules.windows.has(window) && matches!(season.until, Until::Planned(_))
+                    rules.windows.has(window) && matches!(season.until, SeasonEnd::Planned(_))
                 }
                 SeasonKind::Named => {
                     rules.season.as_ref().map(SeasonName::as_str) == Some(&season.name)
-                        && season.until == Until::Open
+                        && season.until == SeasonEnd::Open
                 }
             }
     };
@@ -266,9 +274,9 @@ fn read_season(
     };
     let from = Timestamp(reader.u64()?);
     let until = match (reader.u8()?, Timestamp(reader.u64()?)) {
-        (0, Timestamp(0)) => Until::Open,
-        (1, end) => Until::Planned(end),
-        (2, end) => Until::Ended(end),
+        (0, Timestamp(0)) => SeasonEnd::Open,
+        (1, end) => SeasonEnd::Planned(end),
+        (2, end) => SeasonEnd::Ended(end),
         _ => return Err(DecodeError::Damaged("a season has no such end")),
     };
     Ok(SeasonState::new(board, rules, kind, name, from, until))
@@ -288,7 +296,7 @@ fn read_row<'a>(reader: &mut Reader<'a>, version: u8) -> Result<Row<'a>, DecodeE
 
 fn read_key<'a>(reader: &mut Reader<'a>) -> Result<(Asked<'a>, Timestamp, Decision), DecodeError> {
     let key = reader.short_text()?;
-    IdempotencyKey::check(key)
+    IdempotencyKey::validate(key)
         .map_err(|_| DecodeError::Damaged("an idempotency key is not valid"))?;
     let asked = Asked { key, fingerprint: reader.u128()? };
     let timestamp = Timestamp(reader.u64()?);
@@ -299,10 +307,10 @@ fn read_key<'a>(reader: &mut Reader<'a>) -> Result<(Asked<'a>, Timestamp, Decisi
 
 fn read_batch(reader: &mut Reader<'_>) -> Result<Batch, DecodeError> {
     let key = reader.short_text()?;
-    IdempotencyKey::check(key)
+    IdempotencyKey::validate(key)
         .map_err(|_| DecodeError::Damaged("an idempotency key is not valid"))?;
     let fingerprint = reader.u128()?;
     let term = Term(reader.u64()?);
     let position = LogPosition::new(term, LogIndex(reader.u64()?));
-    Batch::of_packed(key, fingerprint, position, reader.long()?)
+    Batch::from_packed(key, fingerprint, position, reader.long_bytes()?)
 }

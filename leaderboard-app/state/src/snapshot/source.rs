@@ -65,7 +65,7 @@ impl<'a> Source<'a> {
     }
 
     /// Checks the hash of all bytes, which must be the last ones.
-    pub(super) fn end(&mut self) -> Result<(), DecodeError> {
+    pub(super) fn verify_checksum(&mut self) -> Result<(), DecodeError> {
         self.fill();
         let (read, rest) = self.window.split_at(self.read);
         self.hash.update(read);
@@ -75,11 +75,11 @@ impl<'a> Source<'a> {
         if self.hash.digest128() != u128::from_le_bytes(*hash) {
             return Err(DecodeError::Damaged("their hash is not the one at their end"));
         }
-        Reader(rest).end()
+        Reader(rest).expect_end()
     }
 
     /// The result of reading, or the error of the reader that led to it.
-    pub(super) fn outcome<T>(&mut self, read: Result<T, DecodeError>) -> io::Result<T> {
+    pub(super) fn to_io_result<T>(&mut self, read: Result<T, DecodeError>) -> io::Result<T> {
         match self.failed.take() {
             Some(failed) => Err(failed),
             None => read.map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error)),

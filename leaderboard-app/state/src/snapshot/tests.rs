@@ -10,9 +10,9 @@ use xxhash_rust::xxh3::xxh3_128;
 
 use super::*;
 use crate::idempotency::IdempotencyKey;
-use crate::leaderboard::tests::{at, vote};
+use crate::leaderboard::tests::{log_position, vote};
 use crate::log::change::Change;
-use crate::log::change::tests::changes;
+use crate::log::change::tests::arb_change;
 use crate::log::command::Command;
 use crate::log::condition::Condition;
 use crate::types::{BoardId, Score};
@@ -28,24 +28,25 @@ const LIMITS: Limits = Limits {
 /// A command, and the time since the previous one.
 type Step = (u64, Bytes);
 
-fn added(player: &str, delta: i64, key: Option<&str>) -> Bytes {
+fn vote_command(player: &str, delta: i64, key: Option<&str>) -> Bytes {
     Command::AddVote(vote(player, delta, key)).encode()
 }
 
 /// Votes, and changes of all kinds within hours and months.
-fn steps(count: usize) -> impl Strategy<Value = Vec<Step>> {
+fn arb_steps(count: usize) -> impl Strategy<Value = Vec<Step>> {
     let delta = prop_oneof![8 => -3_i64..=3, 1 => Just(Score::MAX.get())];
     let key = || prop::option::of("[k-r]");
-    let vote = (0_u64..12, "[a-e]", delta, key())
-        .prop_map(|(pause, player, delta, key)| (pause, added(&player, delta, key.as_deref())));
+    let vote = (0_u64..12, "[a-e]", delta, key()).prop_map(|(pause, player, delta, key)| {
+        (pause, vote_command(&player, delta, key.as_deref()))
+    });
     let pause = prop_oneof![4 => 0_u64..12, 1 => 0_u64..3_000_000_000];
-    let change = (pause, changes(), key(), 0..6).prop_map(|(pause, change, key, version)| {
+    let change = (pause, arb_change(), key(), 0..6).prop_map(|(pause, change, key, version)| {
         let key = key.map(|key| IdempotencyKey::new(&key).unwrap());
         let bytes = match version {
-            0 => change.change().encode(key.as_ref()),
-            1 => change.change().encode_v2(key.as_ref(), &Condition::Exists),
-            2 | 3 => change.change().encode_v2(key.as_ref(), &Condition::Always),
-            _ => change.change().encode_v3(key.as_ref(), &Condition::Always, None),
+            0 => change.as_change().encode(key.as_ref()),
+            1 => change.as_change().encode_v2(key.as_ref(), &Condition::Exists),
+            2 | 3 => change.as_change().encode_v2(key.as_ref(), &Condition::Always),
+            _ => change.as_change().encode_v3(key.as_ref(), &Condition::Always, None),
         };
         (pause, bytes)
     });
@@ -54,18 +55,18 @@ fn steps(count: usize) -> impl Strategy<Value = Vec<Step>> {
 
 /// A state and its clock.
 #[derive(Clone, Debug)]
-struct Life {
+struct TestState {
     leaderboard: Leaderboard,
     index: u64,
     now: u64,
 }
 
-impl Life {
+impl TestState {
     fn new() -> Self {
         Self { leaderboard: Leaderboard::with_limits(LIMITS), index: 0, now: 0 }
     }
 
-    fn after(steps: &[Step]) -> Self {
+    fn from_steps(steps: &[Step]) -> Self {
         let mut life = Self::new();
         for step in steps {
             life.apply(step);
@@ -76,13 +77,13 @@ impl Life {
     fn apply(&mut self, (pause, command): &Step) -> Bytes {
         self.index += 1;
         self.now += pause;
-        let (position, timestamp) = (at(self.index), Timestamp(self.now));
+        let (position, timestamp) = (log_position(self.index), Timestamp(self.now));
         self.leaderboard.apply(&AppliedEntry::new(position, timestamp, command.clone()))
     }
 }
 
 /// Replaces the hash at the end by the right one.
-fn sealed(snapshot: &[u8]) -> Vec<u8> {
+fn with_valid_checksum(snapshot: &[u8]) -> Vec<u8> {
     let mut bytes = snapshot[..snapshot.len().saturating_sub(HASH_BYTES)].to_vec();
     bytes.extend_from_slice(&xxh3_128(&bytes).to_le_bytes());
     bytes
@@ -90,24 +91,24 @@ fn sealed(snapshot: &[u8]) -> Vec<u8> {
 
 /// Replaces the digest, too, by the right one if the bytes hold a state, so that only the checks of
 /// the reader can refuse them.
-fn forged(snapshot: &[u8]) -> Vec<u8> {
+fn with_valid_digest(snapshot: &[u8]) -> Vec<u8> {
     let guarded = &snapshot[..snapshot.len().saturating_sub(2 * HASH_BYTES)];
     let mut bytes = guarded.to_vec();
-    let state = Decoder::new(&mut &*guarded, true).state();
+    let state = Decoder::new(&mut &*guarded, true).decode_state();
     let digest = state.map_or(0, |state| state.digest().get());
     bytes.extend_from_slice(&digest.to_le_bytes());
     bytes.extend_from_slice(&[0; HASH_BYTES]);
-    sealed(&bytes)
+    with_valid_checksum(&bytes)
 }
 
 /// The bytes are refused, or they are a state that goes on without a panic and has exactly this
 /// snapshot.
-fn refused_or_sound(bytes: &[u8], later: &[Step]) -> Result<bool, TestCaseError> {
+fn check_rejected_or_valid(bytes: &[u8], later: &[Step]) -> Result<bool, TestCaseError> {
     let Ok(leaderboard) = Leaderboard::from_snapshot(bytes) else { return Ok(false) };
     if bytes[0] != VERSION_1 {
         prop_assert_eq!(&leaderboard.to_snapshot()[..], bytes);
     }
-    let mut life = Life { leaderboard, index: 1 << 40, now: 1 << 40 };
+    let mut life = TestState { leaderboard, index: 1 << 40, now: 1 << 40 };
     for step in later {
         life.apply(step);
     }
@@ -117,7 +118,7 @@ fn refused_or_sound(bytes: &[u8], later: &[Step]) -> Result<bool, TestCaseError>
 }
 
 /// Writes a captured state on another thread.
-fn written(captured: Captured) -> JoinHandle<Vec<u8>> {
+fn spawn_writer(captured: Captured) -> JoinHandle<Vec<u8>> {
     std::thread::spawn(move || {
         let mut bytes = Vec::new();
         captured.write(&mut bytes).unwrap();
@@ -129,8 +130,8 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(1024))]
 
     #[test]
-    fn what_comes_back_answers_for_ever_the_same(before in steps(40), later in steps(40)) {
-        let mut first = Life::after(&before);
+    fn restored_snapshot_behaves_like_original(before in arb_steps(40), later in arb_steps(40)) {
+        let mut first = TestState::from_steps(&before);
         let snapshot = first.leaderboard.to_snapshot();
         let restored = Leaderboard::from_snapshot(&snapshot).unwrap();
         prop_assert_eq!(restored.digest(), first.leaderboard.digest());
@@ -138,7 +139,7 @@ proptest! {
         let (boards, digest) = (first.leaderboard.boards().len(), restored.digest());
         prop_assert_eq!(check(&mut &snapshot[..]).unwrap(), Contents { boards, scores, digest });
         prop_assert_eq!(restored.to_snapshot(), snapshot);
-        let mut second = Life { leaderboard: restored, ..first.clone() };
+        let mut second = TestState { leaderboard: restored, ..first.clone() };
         for step in &later {
             prop_assert_eq!(second.apply(step), first.apply(step));
             prop_assert_eq!(second.leaderboard.digest(), first.leaderboard.digest());
@@ -150,10 +151,10 @@ proptest! {
     /// A captured state is written without later changes, on another thread, while commands are
     /// applied.
     #[test]
-    fn a_capture_stays_as_it_was(before in steps(40), later in steps(40)) {
-        let mut life = Life::after(&before);
+    fn captured_state_ignores_later_writes(before in arb_steps(40), later in arb_steps(40)) {
+        let mut life = TestState::from_steps(&before);
         let snapshot = life.leaderboard.to_snapshot();
-        let writing = written(life.leaderboard.capture());
+        let writing = spawn_writer(life.leaderboard.capture());
         for step in &later {
             life.apply(step);
         }
@@ -161,8 +162,8 @@ proptest! {
     }
 
     #[test]
-    fn any_damage_is_noticed(before in steps(20), place: Index, flip in 1_u8.., cut: Index) {
-        let bytes = Life::after(&before).leaderboard.to_snapshot().to_vec();
+    fn snapshot_corruption_is_detected(before in arb_steps(20), place: Index, flip in 1_u8.., cut: Index) {
+        let bytes = TestState::from_steps(&before).leaderboard.to_snapshot().to_vec();
         let mut damaged = bytes.clone();
         damaged[place.index(bytes.len())] ^= flip;
         prop_assert!(check(&mut &damaged[..]).is_err());
@@ -171,40 +172,40 @@ proptest! {
         let mut longer = bytes;
         longer.push(flip);
         prop_assert!(Leaderboard::from_snapshot(&longer).is_err());
-        prop_assert!(Leaderboard::from_snapshot(&sealed(&longer)).is_err());
+        prop_assert!(Leaderboard::from_snapshot(&with_valid_checksum(&longer)).is_err());
     }
 
     /// Bytes with the right hash and digest, so that they are read to their end.
     #[test]
-    fn a_forged_snapshot_is_refused_or_sound(
-        before in steps(12),
+    fn forged_snapshot_is_rejected_or_valid(
+        before in arb_steps(12),
         writes in prop::collection::vec(
             (any::<Index>(), prop_oneof![0_u64..4, Just(u64::MAX), any::<u64>()], 1_usize..=8),
             0..3,
         ),
-        later in steps(12),
+        later in arb_steps(12),
     ) {
-        let mut bytes = Life::after(&before).leaderboard.to_snapshot().to_vec();
+        let mut bytes = TestState::from_steps(&before).leaderboard.to_snapshot().to_vec();
         for (place, value, width) in writes {
             let place = place.index(bytes.len() - 2 * HASH_BYTES - 8);
             bytes[place..place + width].copy_from_slice(&value.to_le_bytes()[..width]);
         }
-        refused_or_sound(&forged(&bytes), &later)?;
+        check_rejected_or_valid(&with_valid_digest(&bytes), &later)?;
     }
 
     #[test]
-    fn arbitrary_bytes_are_refused_or_sound(bytes in prop::collection::vec(0_u8..4, 0..200)) {
+    fn arbitrary_snapshot_bytes_are_rejected_or_valid(bytes in prop::collection::vec(0_u8..4, 0..200)) {
         prop_assert!(Leaderboard::from_snapshot(&bytes).is_err());
         for version in [VERSION, VERSION_3] {
             let versioned = [&[version][..], &bytes[..]].concat();
-            refused_or_sound(&forged(&versioned), &[])?;
+            check_rejected_or_valid(&with_valid_digest(&versioned), &[])?;
         }
     }
 }
 
 /// The same with enough players and keys for trees of several levels, and with dropped records.
 #[test]
-fn snapshots_are_written_while_votes_are_applied() {
+fn snapshots_written_during_votes_restore_correctly() {
     let keys = Limits { kept_at_least: 3_000, kept_at_most: 5_000, ..LIMITS };
     let mut leaderboard = Leaderboard::with_limits(keys);
     let mut under_way = Vec::new();
@@ -213,9 +214,9 @@ fn snapshots_are_written_while_votes_are_applied() {
         let key = format!("lb-{index:032x}");
         let vote = vote(&player, i64::from(index as u32 % 100) - 30, Some(&key));
         let command = Command::AddVote(vote).encode();
-        leaderboard.apply_command(at(index), Timestamp(index / 100), &command);
+        leaderboard.apply_command(log_position(index), Timestamp(index / 100), &command);
         if index % 3_000 == 0 {
-            under_way.push((leaderboard.digest(), written(leaderboard.capture())));
+            under_way.push((leaderboard.digest(), spawn_writer(leaderboard.capture())));
         }
     }
     for (digest, writing) in under_way {
@@ -226,23 +227,26 @@ fn snapshots_are_written_while_votes_are_applied() {
 
 /// Forging unchanged bytes gives the same snapshot, so the refusals above come from the reader.
 #[test]
-fn a_forgery_without_a_change_is_the_snapshot() {
-    let life = Life::after(&[(0, added("a", 1, Some("k"))), (3, added("b", 2, None))]);
+fn recomputed_checksums_leave_valid_snapshot_unchanged() {
+    let life = TestState::from_steps(&[
+        (0, vote_command("a", 1, Some("k"))),
+        (3, vote_command("b", 2, None)),
+    ]);
     let snapshot = life.leaderboard.to_snapshot();
-    assert_eq!(forged(&snapshot), snapshot);
-    assert!(refused_or_sound(&snapshot, &[(0, added("a", 1, Some("k")))]).unwrap());
+    assert_eq!(with_valid_digest(&snapshot), snapshot);
+    assert!(check_rejected_or_valid(&snapshot, &[(0, vote_command("a", 1, Some("k")))]).unwrap());
 }
 
 /// A count that is larger than any memory does not cause an allocation.
 #[test]
-fn counts_are_not_believed() {
+fn snapshot_with_huge_count_is_rejected() {
     let snapshot = Leaderboard::default().to_snapshot();
     let (boards, lines, keys) = (33, 33 + 8 + 8 + 8, 33 + 8 + 8 + 16);
     for place in [boards, lines, keys] {
         let mut bytes = snapshot.to_vec();
         bytes[place..place + 8].copy_from_slice(&u64::MAX.to_le_bytes());
         assert!(matches!(
-            Leaderboard::from_snapshot(&sealed(&bytes)),
+            Leaderboard::from_snapshot(&with_valid_checksum(&bytes)),
             Err(DecodeError::Damaged(_))
         ));
     }
@@ -250,11 +254,11 @@ fn counts_are_not_believed() {
 
 /// Each error in the bytes before the digest is refused with its own reason.
 #[test]
-fn what_no_log_leads_to_is_refused_by_name() {
+fn invalid_snapshot_is_rejected_with_specific_reason() {
     let refused = |change: &dyn Fn(&mut Vec<u8>)| {
         let mut bytes = snapshot_of_version_1();
         change(&mut bytes);
-        match Leaderboard::from_snapshot(&forged(&bytes)).unwrap_err() {
+        match Leaderboard::from_snapshot(&with_valid_digest(&bytes)).unwrap_err() {
             DecodeError::Damaged(why) => why,
             other => panic!("{other}"),
         }
@@ -317,13 +321,13 @@ const DIGEST: u128 = 0x4c3631c9_d075fe9a_af9cf803_85c1a61c;
 const HASH: u128 = 0x79f706c3_648ec8f9_a032d702_c82b4191;
 
 #[test]
-fn version_1_stays_readable() {
-    let mut life = Life::new();
+fn v1_snapshot_stays_readable() {
+    let mut life = TestState::new();
     for step in [
-        (0, added("zoë", -2, None)),
-        (10, added("b", 5, Some("k1"))),
-        (10, added("b", 2, None)),
-        (10, added("b", Score::MAX.get(), Some("k2"))),
+        (0, vote_command("zoë", -2, None)),
+        (10, vote_command("b", 5, Some("k1"))),
+        (10, vote_command("b", 2, None)),
+        (10, vote_command("b", Score::MAX.get(), Some("k2"))),
     ] {
         life.apply(&step);
     }
@@ -337,7 +341,7 @@ fn version_1_stays_readable() {
 const TIME_AHEAD: &[u8] = include_bytes!("time_ahead.snapshot");
 
 #[test]
-fn a_day_that_an_older_version_ended_too_early_is_put_right() {
+fn time_reset_reopens_day_ended_early_in_old_snapshot() {
     const NOW: Timestamp = Timestamp(1_798_050_000_000); // 2026-12-23, 18:20
     let days = |leaderboard: &Leaderboard| -> Vec<(String, bool, u64)> {
         let board = leaderboard.board(&BoardId::new("arcade").unwrap()).unwrap();
@@ -348,7 +352,7 @@ fn a_day_that_an_older_version_ended_too_early_is_put_right() {
     let (ended, open) = ("2026-12-23".to_owned(), "2027-02-01".to_owned());
     assert_eq!(days(&leaderboard), [(open, true, 2), (ended.clone(), false, 1)]);
     let log = NOW.0 + 40 * 86_400_000;
-    let mut life = Life { leaderboard, index: 100, now: log };
+    let mut life = TestState { leaderboard, index: 100, now: log };
     life.apply(&(0, Change::SetTime { now: NOW, back: true }.encode(None)));
     assert_eq!(days(&life.leaderboard), [(ended, true, 3)]);
     assert_eq!(life.leaderboard.ahead_of(NOW), Duration::ZERO);

@@ -36,13 +36,13 @@ struct Flags {
 
 impl Exchange {
     /// Why the client's request was refused, if this request replaces it.
-    pub fn refusal<B>(&self, request: &Request<B>) -> Option<FramingError> {
+    pub fn framing_error<B>(&self, request: &Request<B>) -> Option<FramingError> {
         let refusal = self.0.refusal.get().copied();
         refusal.filter(|_| request.uri().path() == REFUSED_TARGET)
     }
 
     /// Tracks how much of this request is read.
-    pub fn watch<B: Body>(&self, mut request: Request<B>) -> Request<Watched<B>> {
+    pub fn track<B: Body>(&self, mut request: Request<B>) -> Request<TrackedBody<B>> {
         if let Some(upgrade) = request.extensions_mut().remove() {
             *self.0.declined.lock().unwrap_or_else(PoisonError::into_inner) = Some(upgrade);
         }
@@ -52,15 +52,15 @@ impl Exchange {
         self.0.unfinished.store(has_body, Ordering::Relaxed);
         self.0.unread.store(has_body, Ordering::Relaxed);
         self.0.withheld.store(withheld, Ordering::Relaxed);
-        if self.refusal(&request).is_some() {
-            self.head_was_refused();
+        if self.framing_error(&request).is_some() {
+            self.mark_head_rejected();
         }
-        request.map(|body| Watched { body, exchange: self.clone() })
+        request.map(|body| TrackedBody { body, exchange: self.clone() })
     }
 
     /// If the request was not read to its end, makes this the last answer on the connection, with
     /// `Connection: close`.
-    pub(crate) fn close_after(&self, headers: &mut HeaderMap) {
+    pub(crate) fn close_if_unfinished(&self, headers: &mut HeaderMap) {
         if self.is_unfinished() {
             headers.insert(CONNECTION, HeaderValue::from_static("close"));
         }
@@ -72,18 +72,18 @@ impl Exchange {
     }
 
     /// Marks the last request as malformed, so that its end is unknown.
-    pub(crate) fn head_was_refused(&self) {
+    pub(crate) fn mark_head_rejected(&self) {
         self.0.unfinished.store(true, Ordering::Relaxed);
-        self.more_has_come();
+        self.on_bytes_received();
     }
 
-    pub fn refuse(&self, refusal: FramingError) {
+    pub fn set_framing_error(&self, refusal: FramingError) {
         // This is set only once: nothing passes after a refusal.
         let _ = self.0.refusal.set(refusal);
     }
 
     /// Marks the connection as switched to another protocol.
-    pub fn upgrade(&self) {
+    pub fn mark_upgraded(&self) {
         self.0.upgraded.store(true, Ordering::Relaxed);
     }
 
@@ -92,34 +92,34 @@ impl Exchange {
     }
 
     /// The upgrade that the client has asked for, and the server has not accepted.
-    pub(crate) fn take_declined(&self) -> Option<OnUpgrade> {
+    pub(crate) fn take_declined_upgrade(&self) -> Option<OnUpgrade> {
         self.0.declined.lock().unwrap_or_else(PoisonError::into_inner).take()
     }
 
-    pub(crate) fn more_has_come(&self) {
+    pub(crate) fn on_bytes_received(&self) {
         self.0.unread.store(true, Ordering::Relaxed);
         self.0.withheld.store(false, Ordering::Relaxed);
     }
 
-    fn end_was_read(&self) {
+    fn on_body_end(&self) {
         self.0.unfinished.store(false, Ordering::Relaxed);
         self.0.unread.store(false, Ordering::Relaxed);
     }
 
     /// Whether the client may send more than has arrived already.
-    pub(crate) fn more_will_come(&self) -> bool {
+    pub(crate) fn expects_more_bytes(&self) -> bool {
         self.0.unread.load(Ordering::Relaxed) && !self.0.withheld.load(Ordering::Relaxed)
     }
 }
 
 /// A request's body that tracks how much of it is read.
 #[derive(Debug)]
-pub struct Watched<B> {
+pub struct TrackedBody<B> {
     body: B,
     exchange: Exchange,
 }
 
-impl<B: Body + Unpin> Body for Watched<B> {
+impl<B: Body + Unpin> Body for TrackedBody<B> {
     type Data = B::Data;
     type Error = B::Error;
 
@@ -131,7 +131,7 @@ impl<B: Body + Unpin> Body for Watched<B> {
         self.exchange.0.withheld.store(false, Ordering::Relaxed);
         let frame = ready!(Pin::new(&mut self.body).poll_frame(cx));
         if frame.is_none() || self.body.is_end_stream() {
-            self.exchange.end_was_read();
+            self.exchange.on_body_end();
         }
         Poll::Ready(frame)
     }

@@ -111,7 +111,7 @@ impl fmt::Display for FramingError {
 
 /// The bytes that a client has sent, and how many of them may be read.
 #[derive(Debug)]
-pub(super) struct Gate {
+pub(super) struct FramingFilter {
     head_bytes_max: usize,
     /// Received bytes that the parser has not got yet. It may get the first `passed` of them.
     held: BytesMut,
@@ -128,12 +128,12 @@ enum Phase {
     /// In a body with a `Content-Length`.
     Body { remaining: u64 },
     /// In a chunked body.
-    Chunked(Chunked),
+    Chunked(ChunkedState),
     /// After a refused request: nothing passes any more.
     Refused,
 }
 
-impl Gate {
+impl FramingFilter {
     pub(super) fn new(head_bytes_max: usize) -> Self {
         let state = Phase::Head { scanned: 0 };
         Self { head_bytes_max, held: BytesMut::new(), passed: 0, state, refusal: None }
@@ -145,28 +145,28 @@ impl Gate {
     }
 
     /// Why a request was refused. Nothing passes after it.
-    pub(super) fn refusal(&self) -> Option<FramingError> {
+    pub(super) fn framing_error(&self) -> Option<FramingError> {
         self.refusal
     }
 
     /// Hands on the bytes that have passed. `false` if more have to arrive first.
-    pub(super) fn pass(&mut self, to: &mut ReadBuf<'_>) -> io::Result<bool> {
+    pub(super) fn read_validated(&mut self, to: &mut ReadBuf<'_>) -> io::Result<bool> {
         while self.passed == 0 {
-            if !self.judge()? {
+            if !self.validate()? {
                 return Ok(false);
             }
         }
-        self.hand_on(to);
+        self.drain_into(to);
         Ok(true)
     }
 
     /// Hands on all received bytes, because they are no longer HTTP. `false` if there are none.
-    pub(super) fn pass_unjudged(&mut self, to: &mut ReadBuf<'_>) -> bool {
+    pub(super) fn read_raw(&mut self, to: &mut ReadBuf<'_>) -> bool {
         self.passed = self.held.len();
-        self.hand_on(to) > 0
+        self.drain_into(to) > 0
     }
 
-    fn hand_on(&mut self, to: &mut ReadBuf<'_>) -> usize {
+    fn drain_into(&mut self, to: &mut ReadBuf<'_>) -> usize {
         let handed = self.passed.min(to.remaining());
         to.put_slice(&self.held[..handed]);
         self.held.advance(handed);
@@ -175,13 +175,13 @@ impl Gate {
     }
 
     /// Passes as many bytes as can be judged; `false` if more are needed.
-    fn judge(&mut self) -> io::Result<bool> {
+    fn validate(&mut self) -> io::Result<bool> {
         debug_assert_eq!(self.passed, 0, "what has passed is handed on first");
         if self.held.is_empty() {
             return Ok(false);
         }
         match self.state {
-            Phase::Head { scanned } => Ok(self.judge_head(scanned)),
+            Phase::Head { scanned } => Ok(self.validate_head(scanned)),
             Phase::Body { remaining } => {
                 let held = self.held.len();
                 self.passed = usize::try_from(remaining).map_or(held, |body| body.min(held));
@@ -193,7 +193,7 @@ impl Gate {
                 Ok(true)
             }
             Phase::Chunked(mut chunked) => {
-                let (passed, ended) = chunked.follow(&self.held)?;
+                let (passed, ended) = chunked.scan(&self.held)?;
                 self.passed = passed;
                 self.state = match ended {
                     true => Phase::Head { scanned: 0 },
@@ -208,7 +208,7 @@ impl Gate {
         }
     }
 
-    fn judge_head(&mut self, scanned: usize) -> bool {
+    fn validate_head(&mut self, scanned: usize) -> bool {
         // The parser skips empty lines before a request line; they are not part of the head.
         if self.held.starts_with(b"\r\n") {
             self.passed = 2;
@@ -218,7 +218,7 @@ impl Gate {
         let verdict = match head_length(&self.held, scanned) {
             Err(refusal) => Err(refusal),
             Ok(Some(length)) if length <= self.head_bytes_max => {
-                framing(&self.held[..length]).map(|body| (length, body))
+                parse_framing(&self.held[..length]).map(|body| (length, body))
             }
             Ok(None) if self.held.len() < self.head_bytes_max => {
                 self.state = Phase::Head { scanned: self.held.len() };
@@ -263,7 +263,7 @@ fn head_length(held: &[u8], scanned: usize) -> Result<Option<usize>, FramingErro
 }
 
 /// The state after a complete head, according to its headers.
-fn framing(head: &[u8]) -> Result<Phase, FramingError> {
+fn parse_framing(head: &[u8]) -> Result<Phase, FramingError> {
     let mut begin = 0;
     let ends = memchr_iter(b'\n', &head[..head.len() - 2]);
     let mut lines = ends.map(|end| &head[std::mem::replace(&mut begin, end + 1)..end]);
@@ -285,7 +285,7 @@ fn framing(head: &[u8]) -> Result<Phase, FramingError> {
         if name.is_empty() || name.iter().any(|&byte| is_blank(byte)) {
             return Err(FramingError::HeaderWithoutName);
         }
-        told.take(name, value)?;
+        told.add_header(name, value)?;
     }
     // HTTP/1.0 does not require `Host`.
     if told.hosts > 1 || (told.hosts == 0 && !is_old) {
@@ -294,7 +294,7 @@ fn framing(head: &[u8]) -> Result<Phase, FramingError> {
     match (told.length, told.is_chunked) {
         (Some(_), true) => Err(FramingError::TwoFramings),
         (None, true) if is_old => Err(FramingError::ChunkedInOldVersion),
-        (None, true) => Ok(Phase::Chunked(Chunked::Size { value: 0, line: 0 })),
+        (None, true) => Ok(Phase::Chunked(ChunkedState::Size { value: 0, line: 0 })),
         (None | Some(0), false) => Ok(Phase::Head { scanned: 0 }),
         (Some(remaining), false) => Ok(Phase::Body { remaining }),
     }
@@ -309,10 +309,10 @@ struct FramingHeaders {
 }
 
 impl FramingHeaders {
-    fn take(&mut self, name: &[u8], value: &[u8]) -> Result<(), FramingError> {
+    fn add_header(&mut self, name: &[u8], value: &[u8]) -> Result<(), FramingError> {
         let is = |known: &str| name.eq_ignore_ascii_case(known.as_bytes());
         if is("content-length") {
-            if self.length.replace(content_length(value)?).is_some() {
+            if self.length.replace(parse_content_length(value)?).is_some() {
                 return Err(FramingError::RepeatedContentLength);
             }
         } else if is("transfer-encoding") {
@@ -322,7 +322,7 @@ impl FramingHeaders {
             self.is_chunked = true;
         } else if is("host") {
             self.hosts += 1;
-            if !is_host(value) {
+            if !is_valid_host(value) {
                 return Err(FramingError::InvalidHost);
             }
         } else if is("connection") {
@@ -339,7 +339,7 @@ impl FramingHeaders {
 }
 
 /// Whether this is a host with an optional port, or nothing (RFC 9112 §3.2).
-fn is_host(value: &[u8]) -> bool {
+fn is_valid_host(value: &[u8]) -> bool {
     let Ok(authority) = Authority::try_from(value) else { return value.is_empty() };
     let port = authority.as_str().strip_prefix(authority.host());
     port.is_some_and(|port| {
@@ -348,7 +348,7 @@ fn is_host(value: &[u8]) -> bool {
     })
 }
 
-fn content_length(value: &[u8]) -> Result<u64, FramingError> {
+fn parse_content_length(value: &[u8]) -> Result<u64, FramingError> {
     // `u64::from_str` would accept a sign.
     let digits = !value.is_empty() && value.iter().all(u8::is_ascii_digit);
     let number = str::from_utf8(value).ok().filter(|_| digits);
@@ -361,7 +361,7 @@ fn is_blank(byte: u8) -> bool {
 
 /// The position in a chunked body (RFC 9112 §7.1). `line` counts the bytes of a line, to limit it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Chunked {
+enum ChunkedState {
     Size {
         value: u64,
         line: u32,
@@ -394,9 +394,9 @@ enum Chunked {
     },
 }
 
-impl Chunked {
+impl ChunkedState {
     /// Follows the body through `bytes`: how many of them belong to it, and whether it ended.
-    fn follow(&mut self, bytes: &[u8]) -> io::Result<(usize, bool)> {
+    fn scan(&mut self, bytes: &[u8]) -> io::Result<(usize, bool)> {
         let mut index = 0;
         while index < bytes.len() {
             if let Self::Data { remaining } = *self {
@@ -423,8 +423,9 @@ impl Chunked {
         *self = match (*self, byte) {
             (Self::Size { value, line }, _) if byte.is_ascii_hexdigit() => {
                 let digit = char::from(byte).to_digit(16).unwrap_or(0);
-                let value = value.checked_mul(16).ok_or_else(malformed)? + u64::from(digit);
-                Self::Size { value, line: longer(line)? }
+                let value =
+                    value.checked_mul(16).ok_or_else(malformed_chunk_error)? + u64::from(digit);
+                Self::Size { value, line: increment_line_length(line)? }
             }
             (Self::Size { value, line: 1.. } | Self::Extension { value, .. }, b'\r') => {
                 Self::SizeLineFeed { value }
@@ -435,10 +436,10 @@ impl Chunked {
             (Self::Size { value, line: line @ 1.. } | Self::Blank { value, line }, _)
                 if is_blank(byte) =>
             {
-                Self::Blank { value, line: longer(line)? }
+                Self::Blank { value, line: increment_line_length(line)? }
             }
             (Self::Extension { value, line }, _) if byte != b'\n' => {
-                Self::Extension { value, line: longer(line)? }
+                Self::Extension { value, line: increment_line_length(line)? }
             }
             (Self::SizeLineFeed { value: 0 }, b'\n') => Self::Trailer { line: 0, empty: true },
             (Self::SizeLineFeed { value }, b'\n') => Self::Data { remaining: value },
@@ -446,21 +447,21 @@ impl Chunked {
             (Self::DataLineFeed, b'\n') => Self::Size { value: 0, line: 0 },
             (Self::Trailer { line, empty }, b'\r') => Self::TrailerLineFeed { line, empty },
             (Self::Trailer { line, .. }, _) if byte != b'\n' => {
-                Self::Trailer { line: longer(line)?, empty: false }
+                Self::Trailer { line: increment_line_length(line)?, empty: false }
             }
             (Self::TrailerLineFeed { empty: true, .. }, b'\n') => return Ok(true),
             (Self::TrailerLineFeed { line, .. }, b'\n') => Self::Trailer { line, empty: true },
-            _ => return Err(malformed()),
+            _ => return Err(malformed_chunk_error()),
         };
         Ok(false)
     }
 }
 
-fn longer(line: u32) -> io::Result<u32> {
-    if line < CHUNK_LINE_BYTES_MAX { Ok(line + 1) } else { Err(malformed()) }
+fn increment_line_length(line: u32) -> io::Result<u32> {
+    if line < CHUNK_LINE_BYTES_MAX { Ok(line + 1) } else { Err(malformed_chunk_error()) }
 }
 
-fn malformed() -> io::Error {
+fn malformed_chunk_error() -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, "the chunked body is malformed")
 }
 

@@ -73,13 +73,13 @@ impl ConnectionLimit {
     }
 
     /// Waits for a slot for an accepted connection. The slot keeps `held` until it is dropped.
-    pub(crate) async fn take(self: &Arc<Self>, held: impl Any + Send + Sync) -> Arc<Slot> {
+    pub(crate) async fn acquire(self: &Arc<Self>, held: impl Any + Send + Sync) -> Arc<Slot> {
         let free = loop {
             let free = Arc::clone(&self.free);
             if let Ok(free) = free.try_acquire_owned() {
                 break free;
             }
-            self.ask_the_idlest_to_leave();
+            self.evict_idlest();
             let free = Arc::clone(&self.free).acquire_owned();
             if let Ok(free) = timeout(LOOK_INTERVAL, free).await {
                 break free.expect("the semaphore is never closed");
@@ -89,10 +89,10 @@ impl ConnectionLimit {
         let connection = Arc::new(Connection {
             busy: AtomicUsize::new(0),
             exchange: Exchange::default(),
-            idle_since: AtomicU64::new(self.now()),
+            idle_since: AtomicU64::new(self.elapsed_ms()),
             leave: Notify::new(),
         });
-        self.taken().insert(number, Arc::clone(&connection));
+        self.lock_slots().insert(number, Arc::clone(&connection));
         Arc::new(Slot {
             number,
             connection,
@@ -103,10 +103,10 @@ impl ConnectionLimit {
     }
 
     /// Asks the longest idle connection to close, unless it was busy a moment ago.
-    fn ask_the_idlest_to_leave(&self) {
+    fn evict_idlest(&self) {
         let grace = u64::try_from(self.grace.as_millis()).unwrap_or(u64::MAX);
-        let Some(latest) = self.now().checked_sub(grace) else { return };
-        let taken = self.taken();
+        let Some(latest) = self.elapsed_ms().checked_sub(grace) else { return };
+        let taken = self.lock_slots();
         let idle = taken.iter().filter(|(_, connection)| connection.is_idle());
         let since = idle
             .map(|(number, connection)| (connection.idle_since.load(Ordering::Relaxed), number));
@@ -117,11 +117,11 @@ impl ConnectionLimit {
         }
     }
 
-    fn now(&self) -> u64 {
+    fn elapsed_ms(&self) -> u64 {
         u64::try_from(self.began.elapsed().as_millis()).unwrap_or(u64::MAX)
     }
 
-    fn taken(&self) -> MutexGuard<'_, HashMap<u64, Arc<Connection>>> {
+    fn lock_slots(&self) -> MutexGuard<'_, HashMap<u64, Arc<Connection>>> {
         // No code panics between two related changes.
         self.taken.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -145,11 +145,11 @@ impl Slot {
             // The connection comes first: bytes that have arrived by now make it busy.
             biased;
             () = connection => {}
-            () = self.is_given_up() => tracing::debug!(target: "leaderboard_app::places", "an idle connection makes room for another one"),
+            () = self.wait_evicted() => tracing::debug!(target: "leaderboard_app::places", "an idle connection makes room for another one"),
         }
     }
 
-    async fn is_given_up(&self) {
+    async fn wait_evicted(&self) {
         loop {
             self.connection.leave.notified().await;
             if self.connection.is_idle() {
@@ -159,34 +159,34 @@ impl Slot {
     }
 
     /// The connection is busy until the returned value is dropped.
-    pub fn busy(self: &Arc<Self>) -> Busy {
-        self.connection.idle_since.store(self.limit.now(), Ordering::Relaxed);
+    pub fn mark_busy(self: &Arc<Self>) -> BusyGuard {
+        self.connection.idle_since.store(self.limit.elapsed_ms(), Ordering::Relaxed);
         self.connection.busy.fetch_add(1, Ordering::Relaxed);
-        Busy(Arc::clone(self))
+        BusyGuard(Arc::clone(self))
     }
 }
 
 impl Drop for Slot {
     fn drop(&mut self) {
-        self.limit.taken().remove(&self.number);
+        self.limit.lock_slots().remove(&self.number);
     }
 }
 
 /// Keeps a connection busy until dropped.
 #[derive(Debug)]
-pub struct Busy(Arc<Slot>);
+pub struct BusyGuard(Arc<Slot>);
 
-impl Busy {
+impl BusyGuard {
     /// The body of the answer, which keeps the connection busy until it is sent.
-    pub(crate) fn until_sent<B>(self, body: B) -> BusyBody<B> {
+    pub(crate) fn attach_to_body<B>(self, body: B) -> BusyBody<B> {
         BusyBody { body, _busy: self }
     }
 }
 
-impl Drop for Busy {
+impl Drop for BusyGuard {
     fn drop(&mut self) {
         let Slot { connection, limit, .. } = &*self.0;
-        connection.idle_since.store(limit.now(), Ordering::Relaxed);
+        connection.idle_since.store(limit.elapsed_ms(), Ordering::Relaxed);
         connection.busy.fetch_sub(1, Ordering::Relaxed);
     }
 }
@@ -195,7 +195,7 @@ impl Drop for Busy {
 #[derive(Debug)]
 pub(crate) struct BusyBody<B> {
     body: B,
-    _busy: Busy,
+    _busy: BusyGuard,
 }
 
 impl<B: Body + Unpin> Body for BusyBody<B> {
@@ -223,8 +223,8 @@ pub(crate) mod testing {
     use super::*;
 
     /// A slot for which no other connection waits.
-    pub(crate) async fn slot() -> Arc<Slot> {
-        ConnectionLimit::new(1).take(()).await
+    pub(crate) async fn uncontended_slot() -> Arc<Slot> {
+        ConnectionLimit::new(1).acquire(()).await
     }
 }
 
@@ -234,44 +234,45 @@ mod tests {
 
     use super::*;
 
-    const PATIENCE: Duration = Duration::from_secs(20);
+    const TEST_TIMEOUT: Duration = Duration::from_secs(20);
 
-    async fn take(limit: &Arc<ConnectionLimit>) -> Arc<Slot> {
-        timeout(PATIENCE, limit.take(())).await.expect("a slot")
+    async fn acquire_slot(limit: &Arc<ConnectionLimit>) -> Arc<Slot> {
+        timeout(TEST_TIMEOUT, limit.acquire(())).await.expect("a slot")
     }
 
     #[tokio::test]
-    async fn who_was_idle_for_longest_makes_room_and_nobody_who_is_busy() {
+    async fn eviction_picks_longest_idle_and_skips_busy() {
         let limit = ConnectionLimit::with_grace(3, Duration::ZERO);
-        let (busy, second, third) = (take(&limit).await, take(&limit).await, take(&limit).await);
-        let request = busy.busy();
+        let (busy, second, third) =
+            (acquire_slot(&limit).await, acquire_slot(&limit).await, acquire_slot(&limit).await);
+        let request = busy.mark_busy();
         // The second one was answered only now.
-        let until_later = second.busy();
-        while limit.now() == third.connection.idle_since.load(Ordering::Relaxed) {
+        let until_later = second.mark_busy();
+        while limit.elapsed_ms() == third.connection.idle_since.load(Ordering::Relaxed) {
             tokio::task::yield_now().await;
         }
         drop(until_later);
         let serve = |slot: Arc<Slot>| tokio::spawn(slot.serve(pending()));
         let [busy, second, third] = [busy, second, third].map(serve);
         // Nobody serves the new ones, so they must not be asked to leave.
-        let _fourth = take(&limit).await.busy();
+        let _fourth = acquire_slot(&limit).await.mark_busy();
         assert!(third.await.is_ok());
         assert!(!busy.is_finished() && !second.is_finished());
-        let _fifth = take(&limit).await.busy();
+        let _fifth = acquire_slot(&limit).await.mark_busy();
         assert!(second.await.is_ok());
         drop(request);
-        let _sixth = take(&limit).await;
+        let _sixth = acquire_slot(&limit).await;
         assert!(busy.await.is_ok(), "it is idle now");
-        assert_eq!(limit.taken().len(), 3, "who has left is forgotten");
+        assert_eq!(limit.lock_slots().len(), 3, "who has left is forgotten");
     }
 
     #[tokio::test]
-    async fn who_has_just_come_may_stay() {
-        let limit = ConnectionLimit::with_grace(1, PATIENCE * 2);
-        let first = take(&limit).await;
-        limit.ask_the_idlest_to_leave();
+    async fn new_connection_is_not_evicted_during_grace() {
+        let limit = ConnectionLimit::with_grace(1, TEST_TIMEOUT * 2);
+        let first = acquire_slot(&limit).await;
+        limit.evict_idlest();
         assert!(timeout(Duration::ZERO, first.connection.leave.notified()).await.is_err());
         drop(first);
-        take(&limit).await;
+        acquire_slot(&limit).await;
     }
 }

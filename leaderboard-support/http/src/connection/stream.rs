@@ -20,8 +20,8 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::Sleep;
 
 use super::exchange::Exchange;
-use super::framing::Gate;
-use super::slots::{Busy, Slot};
+use super::framing::FramingFilter;
+use super::slots::{BusyGuard, Slot};
 
 /// Maximum bytes that are discarded after the last answer.
 const DISCARDED_BYTES_MAX: usize = 8 << 20;
@@ -34,10 +34,10 @@ const READ_BYTES: usize = 8 << 10;
 #[derive(Debug)]
 pub struct ClientStream<S> {
     stream: S,
-    gate: Gate,
+    gate: FramingFilter,
     exchange: Exchange,
     write_timeout: Option<WriteTimeout>,
-    closing: Option<Closing>,
+    closing: Option<LingeringClose>,
 }
 
 /// Ends a connection whose client has stopped reading for too long, because it keeps its slot.
@@ -46,18 +46,18 @@ struct WriteTimeout {
     limit: Duration,
     slot: Arc<Slot>,
     /// Runs while a write is blocked, and keeps the connection busy for that time.
-    stalled: Option<(Pin<Box<Sleep>>, Busy)>,
+    stalled: Option<(Pin<Box<Sleep>>, BusyGuard)>,
 }
 
 #[derive(Debug)]
-struct Closing {
+struct LingeringClose {
     discarded: usize,
     timeout: Pin<Box<Sleep>>,
 }
 
 impl<S> ClientStream<S> {
     pub fn new(stream: S, head_bytes_max: usize, exchange: Exchange) -> Self {
-        let gate = Gate::new(head_bytes_max);
+        let gate = FramingFilter::new(head_bytes_max);
         Self { stream, gate, exchange, write_timeout: None, closing: None }
     }
 
@@ -68,7 +68,7 @@ impl<S> ClientStream<S> {
     }
 
     /// Returns the result of a write, or an error if writing has been blocked for too long.
-    fn written<T>(
+    fn check_write_timeout<T>(
         &mut self,
         cx: &mut Context<'_>,
         written: Poll<io::Result<T>>,
@@ -91,7 +91,7 @@ impl WriteTimeout {
             return written;
         }
         let (limit, slot) = (self.limit, &self.slot);
-        let stall = || (Box::pin(tokio::time::sleep(limit)), slot.busy());
+        let stall = || (Box::pin(tokio::time::sleep(limit)), slot.mark_busy());
         let (timeout, _) = self.stalled.get_or_insert_with(stall);
         ready!(timeout.as_mut().poll(cx));
         Poll::Ready(Err(io::Error::new(io::ErrorKind::TimedOut, "the client does not read")))
@@ -100,21 +100,21 @@ impl WriteTimeout {
 
 impl<S: AsyncRead + Unpin> ClientStream<S> {
     /// Reads the bytes that have arrived; returns how many, 0 at the end.
-    fn poll_take_in(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
+    fn poll_fill_buffer(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
         // The buffer is on the stack, so an idle connection holds none, and nothing is zeroed.
         let mut bytes = [const { MaybeUninit::uninit() }; READ_BYTES];
         let mut read = ReadBuf::uninit(&mut bytes);
         ready!(Pin::new(&mut self.stream).poll_read(cx, &mut read))?;
         self.gate.buffer().extend_from_slice(read.filled());
         if !read.filled().is_empty() {
-            self.exchange.more_has_come();
+            self.exchange.on_bytes_received();
         }
         Poll::Ready(Ok(read.filled().len()))
     }
 
     /// Ready when the client has closed, a limit is reached, or there is nothing to wait for.
     fn poll_discard(&mut self, cx: &mut Context<'_>) -> Poll<()> {
-        let closing = self.closing.get_or_insert_with(|| Closing {
+        let closing = self.closing.get_or_insert_with(|| LingeringClose {
             discarded: 0,
             timeout: Box::pin(tokio::time::sleep(DISCARD_TIMEOUT)),
         });
@@ -123,11 +123,11 @@ impl<S: AsyncRead + Unpin> ClientStream<S> {
         }
         while self.closing.as_ref().is_some_and(|it| it.discarded < DISCARDED_BYTES_MAX) {
             self.gate.buffer().clear();
-            match self.poll_take_in(cx) {
+            match self.poll_fill_buffer(cx) {
                 Poll::Ready(Ok(read @ 1..)) => {
                     self.closing.iter_mut().for_each(|closing| closing.discarded += read);
                 }
-                Poll::Pending if self.exchange.more_will_come() => return Poll::Pending,
+                Poll::Pending if self.exchange.expects_more_bytes() => return Poll::Pending,
                 // The client has closed, properly or not; or it has nothing to send.
                 Poll::Ready(_) | Poll::Pending => break,
             }
@@ -144,18 +144,18 @@ impl<S: AsyncRead + Unpin> AsyncRead for ClientStream<S> {
     ) -> Poll<io::Result<()>> {
         let this = self.get_mut();
         if this.exchange.is_upgraded() {
-            return match this.gate.pass_unjudged(to) {
+            return match this.gate.read_raw(to) {
                 true => Poll::Ready(Ok(())),
                 false => Pin::new(&mut this.stream).poll_read(cx, to),
             };
         }
         loop {
-            let has_passed = this.gate.pass(to)?;
-            if let Some(refusal) = this.gate.refusal() {
-                this.exchange.refuse(refusal);
+            let has_passed = this.gate.read_validated(to)?;
+            if let Some(refusal) = this.gate.framing_error() {
+                this.exchange.set_framing_error(refusal);
             }
             // At the end, only an incomplete head is held, which the parser does not need.
-            if has_passed || ready!(this.poll_take_in(cx))? == 0 {
+            if has_passed || ready!(this.poll_fill_buffer(cx))? == 0 {
                 return Poll::Ready(Ok(()));
             }
         }
@@ -169,7 +169,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for ClientStream<S> {
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
         let written = Pin::new(&mut self.stream).poll_write(cx, bytes);
-        self.written(cx, written)
+        self.check_write_timeout(cx, written)
     }
 
     fn poll_write_vectored(
@@ -178,7 +178,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for ClientStream<S> {
         pieces: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         let written = Pin::new(&mut self.stream).poll_write_vectored(cx, pieces);
-        self.written(cx, written)
+        self.check_write_timeout(cx, written)
     }
 
     fn is_write_vectored(&self) -> bool {
@@ -188,7 +188,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for ClientStream<S> {
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         // TLS buffers data until it is flushed.
         let flushed = Pin::new(&mut self.stream).poll_flush(cx);
-        self.written(cx, flushed)
+        self.check_write_timeout(cx, flushed)
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
@@ -216,7 +216,7 @@ mod tests {
     const HEAD: &[u8] = b"POST / HTTP/1.1\r\nhost: a\r\ncontent-length: 100000000\r\n\r\n";
 
     /// A connection on which a head and this much of a body have come, and its client.
-    async fn after_a_head(
+    async fn stream_after_head(
         body_bytes: usize,
     ) -> (ClientStream<DuplexStream>, Exchange, DuplexStream) {
         let (mut client, stream) = tokio::io::duplex(READ_BYTES);
@@ -228,104 +228,106 @@ mod tests {
         (connection, exchange, client)
     }
 
-    fn request(expects: bool) -> Request<Full<Bytes>> {
+    fn post_request(expects: bool) -> Request<Full<Bytes>> {
         let request = Request::post("/");
         let request = if expects { request.header(EXPECT, "100-Continue") } else { request };
         request.body(Full::from("body")).unwrap()
     }
 
     /// Whether the connection closes without waiting for the client.
-    async fn closes_at_once(connection: &mut ClientStream<DuplexStream>) -> bool {
+    async fn closes_immediately(connection: &mut ClientStream<DuplexStream>) -> bool {
         let mut connection = Pin::new(connection);
         poll_fn(|cx| Poll::Ready(connection.as_mut().poll_shutdown(cx).is_ready())).await
     }
 
     #[tokio::test]
-    async fn without_a_request_there_is_nothing_to_wait_for() {
+    async fn close_without_request_does_not_linger() {
         let (_client, stream) = tokio::io::duplex(1);
-        assert!(closes_at_once(&mut ClientStream::new(stream, 1024, Exchange::default())).await);
+        assert!(
+            closes_immediately(&mut ClientStream::new(stream, 1024, Exchange::default())).await
+        );
     }
 
     #[tokio::test]
-    async fn a_request_that_was_read_to_its_end_is_not_waited_for() {
-        let (mut connection, exchange, _client) = after_a_head(0).await;
-        drop(exchange.watch(Request::get("/").body(Empty::<Bytes>::new()).unwrap()));
-        assert!(closes_at_once(&mut connection).await);
+    async fn close_after_fully_read_request_does_not_linger() {
+        let (mut connection, exchange, _client) = stream_after_head(0).await;
+        drop(exchange.track(Request::get("/").body(Empty::<Bytes>::new()).unwrap()));
+        assert!(closes_immediately(&mut connection).await);
 
-        let (mut connection, exchange, _client) = after_a_head(4).await;
+        let (mut connection, exchange, _client) = stream_after_head(4).await;
         connection.read_exact(&mut [0; 4]).await.unwrap();
-        exchange.watch(request(true)).into_body().collect().await.unwrap();
+        exchange.track(post_request(true)).into_body().collect().await.unwrap();
         let mut headers = HeaderMap::new();
-        exchange.close_after(&mut headers);
+        exchange.close_if_unfinished(&mut headers);
         assert!(headers.is_empty());
-        assert!(closes_at_once(&mut connection).await);
+        assert!(closes_immediately(&mut connection).await);
     }
 
     #[tokio::test]
-    async fn the_next_request_may_come_before_the_answer() {
-        let (mut connection, exchange, mut client) = after_a_head(0).await;
-        exchange.watch(request(false)).into_body().collect().await.unwrap();
+    async fn pipelined_request_keeps_connection_open() {
+        let (mut connection, exchange, mut client) = stream_after_head(0).await;
+        exchange.track(post_request(false)).into_body().collect().await.unwrap();
         client.write_all(b"next").await.unwrap();
         connection.read_exact(&mut [0; 4]).await.unwrap();
         let mut headers = HeaderMap::new();
-        exchange.close_after(&mut headers);
+        exchange.close_if_unfinished(&mut headers);
         assert!(headers.is_empty());
     }
 
     #[tokio::test]
-    async fn a_client_that_may_still_send_is_waited_for_until_it_closes() {
+    async fn close_with_unread_body_lingers_until_client_closes() {
         for body_bytes in [0, 1] {
-            let (mut connection, exchange, mut client) = after_a_head(body_bytes).await;
-            drop(exchange.watch(request(false)));
+            let (mut connection, exchange, mut client) = stream_after_head(body_bytes).await;
+            drop(exchange.track(post_request(false)));
             let mut headers = HeaderMap::new();
-            exchange.close_after(&mut headers);
+            exchange.close_if_unfinished(&mut headers);
             assert_eq!(headers[CONNECTION], "close");
-            assert!(!closes_at_once(&mut connection).await);
+            assert!(!closes_immediately(&mut connection).await);
             // The client sees the end of the answer, and may send in spite of it.
             assert_eq!(client.read(&mut [0]).await.unwrap(), 0);
             client.write_all(&[b' '; READ_BYTES]).await.unwrap();
-            assert!(!closes_at_once(&mut connection).await);
+            assert!(!closes_immediately(&mut connection).await);
             drop(client);
-            assert!(closes_at_once(&mut connection).await);
+            assert!(closes_immediately(&mut connection).await);
         }
     }
 
     #[tokio::test]
-    async fn a_client_that_waits_to_be_told_to_send_is_not_waited_for() {
-        let (mut connection, exchange, _client) = after_a_head(0).await;
-        drop(exchange.watch(request(true)));
+    async fn close_before_100_continue_does_not_linger() {
+        let (mut connection, exchange, _client) = stream_after_head(0).await;
+        drop(exchange.track(post_request(true)));
         let mut headers = HeaderMap::new();
-        exchange.close_after(&mut headers);
+        exchange.close_if_unfinished(&mut headers);
         assert_eq!(headers[CONNECTION], "close");
-        assert!(closes_at_once(&mut connection).await);
+        assert!(closes_immediately(&mut connection).await);
     }
 
     #[tokio::test]
-    async fn a_client_that_sends_without_being_told_to_is_waited_for() {
-        let (mut connection, exchange, _client) = after_a_head(1).await;
-        drop(exchange.watch(request(true)));
-        assert!(!closes_at_once(&mut connection).await);
+    async fn close_lingers_once_expect_continue_body_may_arrive() {
+        let (mut connection, exchange, _client) = stream_after_head(1).await;
+        drop(exchange.track(post_request(true)));
+        assert!(!closes_immediately(&mut connection).await);
 
         // The client was told to send, and has not begun yet.
         let slow = StreamBody::new(pending::<io::Result<Frame<Bytes>>>());
-        let (mut connection, exchange, _client) = after_a_head(0).await;
-        let mut body = exchange.watch(request(true).map(|_| slow)).into_body();
+        let (mut connection, exchange, _client) = stream_after_head(0).await;
+        let mut body = exchange.track(post_request(true).map(|_| slow)).into_body();
         assert!(poll_fn(|cx| Poll::Ready(Pin::new(&mut body).poll_frame(cx))).await.is_pending());
-        assert!(!closes_at_once(&mut connection).await);
+        assert!(!closes_immediately(&mut connection).await);
     }
 
     #[tokio::test]
-    async fn a_head_that_was_refused_has_no_end() {
-        let (mut connection, exchange, _client) = after_a_head(0).await;
-        drop(exchange.watch(Request::get("/").body(Empty::<Bytes>::new()).unwrap()));
-        exchange.head_was_refused();
-        assert!(!closes_at_once(&mut connection).await);
+    async fn close_after_rejected_head_lingers() {
+        let (mut connection, exchange, _client) = stream_after_head(0).await;
+        drop(exchange.track(Request::get("/").body(Empty::<Bytes>::new()).unwrap()));
+        exchange.mark_head_rejected();
+        assert!(!closes_immediately(&mut connection).await);
     }
 
     #[tokio::test]
-    async fn what_is_thrown_away_is_bounded() {
-        let (mut connection, exchange, mut client) = after_a_head(0).await;
-        drop(exchange.watch(request(false)));
+    async fn lingering_close_discards_bounded_bytes() {
+        let (mut connection, exchange, mut client) = stream_after_head(0).await;
+        drop(exchange.track(post_request(false)));
         let sending = async {
             let mut sent = 0;
             while client.write_all(&[b' '; READ_BYTES]).await.is_ok() {
@@ -341,9 +343,9 @@ mod tests {
         assert!((DISCARDED_BYTES_MAX..=DISCARDED_BYTES_MAX + READ_BYTES).contains(&sent));
     }
     #[tokio::test]
-    async fn only_who_stops_reading_is_given_up() {
+    async fn write_timeout_fires_only_when_client_stops_reading() {
         let (mut client, server) = tokio::io::duplex(1);
-        let slot = super::super::slots::testing::slot().await;
+        let slot = super::super::slots::testing::uncontended_slot().await;
         let server = ClientStream::new(server, 1024, Exchange::default());
         let mut server = server.with_write_timeout(Duration::from_secs(60 * 60), slot);
         let mut read = [0; 3];
@@ -359,7 +361,7 @@ mod tests {
 
     /// Trunks need this: their frames are not HTTP.
     #[tokio::test]
-    async fn after_an_upgrade_everything_passes() {
+    async fn upgraded_connection_bypasses_framing_checks() {
         let head = b"GET / HTTP/1.1\r\nHost: a\r\n\r\n";
         let frames = b"\0\0\0\0\n\0\r\r\n";
         let (mut client, stream) = tokio::io::duplex(READ_BYTES);
@@ -367,7 +369,7 @@ mod tests {
         let mut connection = ClientStream::new(stream, 1024, exchange.clone());
         client.write_all(&[&head[..], &frames[..5]].concat()).await.unwrap();
         connection.read_exact(&mut [0; 27]).await.unwrap();
-        exchange.upgrade();
+        exchange.mark_upgraded();
         client.write_all(&frames[5..]).await.unwrap();
         let mut read = [0; 9];
         connection.read_exact(&mut read).await.unwrap();

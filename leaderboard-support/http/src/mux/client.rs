@@ -13,11 +13,11 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 
-use super::message::{RequestHead, put_request, read_response};
+use super::message::{RequestHead, parse_response, put_request};
 use super::outbox::Outbox;
-use super::{FAREWELL, Frames, PATH, PROTOCOL, READ_BYTES};
+use super::{FrameReader, GOAWAY, PATH, PROTOCOL, READ_BYTES};
 use crate::address::NodeAddress;
-use crate::connector::{Connector, Wire};
+use crate::connector::{Connector, HttpConnection};
 use crate::socket::Socket;
 
 /// Maximum bytes of the response to an upgrade request.
@@ -25,38 +25,38 @@ const WELCOME_BYTES_MAX: usize = 16 << 10;
 
 /// Why a request has no answer.
 #[derive(Debug)]
-pub enum AskError {
+pub enum MuxError {
     /// The request was not sent, or the node wants it on a separate connection. It had no effect.
-    NotHere,
+    UseSeparate,
     /// The node may have acted on it.
     Broken(String),
 }
 
 /// An open trunk. Dropping it closes the connection.
 #[derive(Debug)]
-pub struct Trunk {
-    calls: Arc<Calls>,
+pub struct MuxClient {
+    calls: Arc<Dispatcher>,
     /// The node's host and port, for the `Host` header.
     host: HeaderValue,
     _tasks: JoinSet<()>,
 }
 
 #[derive(Debug, Default)]
-struct Calls {
+struct Dispatcher {
     outbox: Outbox,
-    waiting: Mutex<Waiting>,
+    waiting: Mutex<PendingRequests>,
 }
 
 /// Requests that wait for an answer.
 #[derive(Debug, Default)]
-struct Waiting {
+struct PendingRequests {
     last: u64,
     answers: BTreeMap<u64, oneshot::Sender<Response<Bytes>>>,
     /// The trunk accepts no new requests.
     closed: bool,
 }
 
-impl Trunk {
+impl MuxClient {
     /// Opens a trunk to the node at `address`, with this key if there is one. Returns `None` if the
     /// node does not support trunks.
     pub async fn open(
@@ -68,79 +68,79 @@ impl Trunk {
         let mut wire = TokioIo::new(connector.connect(address).await?);
         let Some(held) = upgrade(&mut wire, &host, key).await? else { return Ok(None) };
         Ok(Some(match wire.into_inner() {
-            Wire::Http(stream) => match stream.into_inner() {
+            HttpConnection::Http(stream) => match stream.into_inner() {
                 // The halves of a TCP stream are independent of each other.
                 Socket::Tcp(stream) => {
                     let (read, write) = stream.into_split();
-                    Self::begin(host, Frames { connection: read, held }, write)
+                    Self::spawn(host, FrameReader { connection: read, held }, write)
                 }
                 Socket::Simulated(stream) => {
                     let (read, write) = tokio::io::split(stream);
-                    Self::begin(host, Frames { connection: read, held }, write)
+                    Self::spawn(host, FrameReader { connection: read, held }, write)
                 }
             },
-            Wire::Https(stream) => {
+            HttpConnection::Https(stream) => {
                 let (read, write) = tokio::io::split(stream.into_inner());
-                Self::begin(host, Frames { connection: read, held }, write)
+                Self::spawn(host, FrameReader { connection: read, held }, write)
             }
         }))
     }
 
-    fn begin(
+    fn spawn(
         host: HeaderValue,
-        frames: Frames<impl AsyncRead + Send + Unpin + 'static>,
+        frames: FrameReader<impl AsyncRead + Send + Unpin + 'static>,
         write: impl AsyncWrite + Send + Unpin + 'static,
     ) -> Self {
-        let calls = Arc::new(Calls::default());
+        let calls = Arc::new(Dispatcher::default());
         let mut tasks = JoinSet::new();
         let writing = Arc::clone(&calls);
         tasks.spawn(async move {
             if let Err(error) = writing.outbox.write_to(write).await {
                 tracing::debug!(target: "leaderboard_app::trunk::caller", %error, "a trunk broke while writing");
             }
-            writing.close();
+            writing.stop_sending();
         });
         let reading = Arc::clone(&calls);
         tasks.spawn(async move {
-            if let Err(error) = reading.take_answers(frames).await {
+            if let Err(error) = reading.read_responses(frames).await {
                 tracing::debug!(target: "leaderboard_app::trunk::caller", %error, "a trunk broke while reading");
             }
-            reading.end();
+            reading.fail_pending();
         });
         Self { calls, host, _tasks: tasks }
     }
 
     /// Whether the trunk accepts no new requests.
     pub fn is_closed(&self) -> bool {
-        self.calls.waiting().closed
+        self.calls.lock_pending().closed
     }
 
     /// The number of requests that wait for an answer.
     #[cfg(test)]
-    pub(super) fn waiting(&self) -> usize {
-        self.calls.waiting().answers.len()
+    pub(super) fn pending_count(&self) -> usize {
+        self.calls.lock_pending().answers.len()
     }
 
     /// Sends a request and waits for its answer. Cancelling this does not take the request back.
-    pub async fn ask(
+    pub async fn request(
         &self,
         head: &RequestHead<'_>,
         body: &[u8],
-    ) -> Result<Response<Bytes>, AskError> {
+    ) -> Result<Response<Bytes>, MuxError> {
         if self.calls.outbox.is_full() {
-            return Err(AskError::NotHere);
+            return Err(MuxError::UseSeparate);
         }
-        let (number, answer) = self.calls.register().ok_or(AskError::NotHere)?;
-        let _call = Call { calls: &self.calls, number };
-        if !self.calls.outbox.put(number, |out| put_request(out, head, &self.host, body)) {
-            return Err(AskError::NotHere);
+        let (number, answer) = self.calls.register().ok_or(MuxError::UseSeparate)?;
+        let _call = PendingGuard { calls: &self.calls, number };
+        if !self.calls.outbox.push(number, |out| put_request(out, head, &self.host, body)) {
+            return Err(MuxError::UseSeparate);
         }
         match answer.await {
             Ok(answer) if answer.status() == StatusCode::MISDIRECTED_REQUEST => {
-                Err(AskError::NotHere)
+                Err(MuxError::UseSeparate)
             }
             Ok(answer) => Ok(answer),
-            Err(_dropped) => Err(AskError::Broken(
+            Err(_dropped) => Err(MuxError::Broken(
                 "the node did not answer, or the trunk to it broke".to_owned(),
             )),
         }
@@ -148,25 +148,25 @@ impl Trunk {
 }
 
 /// Keeps a request registered until dropped.
-struct Call<'a> {
-    calls: &'a Calls,
+struct PendingGuard<'a> {
+    calls: &'a Dispatcher,
     number: u64,
 }
 
-impl Drop for Call<'_> {
+impl Drop for PendingGuard<'_> {
     fn drop(&mut self) {
-        self.calls.waiting().answers.remove(&self.number);
+        self.calls.lock_pending().answers.remove(&self.number);
     }
 }
 
-impl Calls {
-    fn waiting(&self) -> MutexGuard<'_, Waiting> {
+impl Dispatcher {
+    fn lock_pending(&self) -> MutexGuard<'_, PendingRequests> {
         // Every statement leaves the state consistent, so a panic elsewhere does no harm.
         self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn register(&self) -> Option<(u64, oneshot::Receiver<Response<Bytes>>)> {
-        let mut waiting = self.waiting();
+        let mut waiting = self.lock_pending();
         if waiting.closed {
             return None;
         }
@@ -177,18 +177,21 @@ impl Calls {
         Some((number, answer))
     }
 
-    async fn take_answers(&self, mut frames: Frames<impl AsyncRead + Unpin>) -> io::Result<()> {
+    async fn read_responses(
+        &self,
+        mut frames: FrameReader<impl AsyncRead + Unpin>,
+    ) -> io::Result<()> {
         while let Some((number, message)) = frames.next().await? {
-            if number == FAREWELL {
-                self.close();
+            if number == GOAWAY {
+                self.stop_sending();
                 continue;
             }
             // The request may have been cancelled.
-            let waiter = self.waiting().answers.remove(&number);
+            let waiter = self.lock_pending().answers.remove(&number);
             if message.is_empty() {
                 continue; // There is no answer: dropping the waiter reports that.
             }
-            let Some(answer) = read_response(&message) else {
+            let Some(answer) = parse_response(&message) else {
                 return Err(io::Error::new(io::ErrorKind::InvalidData, "no response in a frame"));
             };
             if let Some(waiter) = waiter {
@@ -199,22 +202,22 @@ impl Calls {
     }
 
     /// Sends nothing new; answers still arrive.
-    fn close(&self) {
-        self.waiting().closed = true;
+    fn stop_sending(&self) {
+        self.lock_pending().closed = true;
         self.outbox.close();
     }
 
     /// No more answers arrive.
-    fn end(&self) {
-        self.close();
-        self.waiting().answers.clear();
+    fn fail_pending(&self) {
+        self.stop_sending();
+        self.lock_pending().answers.clear();
     }
 }
 
 /// Upgrades a connection; returns the bytes after the response, or `None` without support for
 /// trunks.
 async fn upgrade(
-    stream: &mut TokioIo<Wire>,
+    stream: &mut TokioIo<HttpConnection>,
     host: &HeaderValue,
     key: Option<HeaderValue>,
 ) -> io::Result<Option<BytesMut>> {
@@ -240,7 +243,7 @@ async fn upgrade(
         }
         if let Some(end) = bytes.windows(4).position(|four| four == b"\r\n\r\n") {
             let welcome = bytes.split_to(end + 4).freeze();
-            let welcome = read_response(&welcome).ok_or_else(|| malformed("no HTTP response"))?;
+            let welcome = parse_response(&welcome).ok_or_else(|| malformed("no HTTP response"))?;
             if [StatusCode::UNAUTHORIZED, StatusCode::FORBIDDEN].contains(&welcome.status()) {
                 return Err(io::Error::new(io::ErrorKind::PermissionDenied, "it needs a key"));
             }

@@ -76,7 +76,7 @@ fn put_header(out: &mut BytesMut, name: &HeaderName, value: &HeaderValue) {
 }
 
 /// Parses a request; `None` if it is malformed.
-pub(super) fn read_request(message: &Bytes) -> Option<Request<Bytes>> {
+pub(super) fn parse_request(message: &Bytes) -> Option<Request<Bytes>> {
     let mut headers = [const { MaybeUninit::uninit() }; HEADERS_MAX];
     let mut parsed = httparse::Request::new(&mut []);
     let status = parsed.parse_with_uninit_headers(message, &mut headers);
@@ -85,12 +85,12 @@ pub(super) fn read_request(message: &Bytes) -> Option<Request<Bytes>> {
     *request.method_mut() = Method::from_bytes(parsed.method?.as_bytes()).ok()?;
     let target = message.slice_ref(parsed.path?.as_bytes());
     *request.uri_mut() = Uri::from_maybe_shared(target).ok()?;
-    *request.headers_mut() = read_headers(message, parsed.headers)?;
+    *request.headers_mut() = to_header_map(message, parsed.headers)?;
     Some(request)
 }
 
 /// Parses a response; `None` if it is malformed.
-pub(super) fn read_response(message: &Bytes) -> Option<Response<Bytes>> {
+pub(super) fn parse_response(message: &Bytes) -> Option<Response<Bytes>> {
     let mut headers = [const { MaybeUninit::uninit() }; HEADERS_MAX];
     let mut parsed = httparse::Response::new(&mut []);
     let status = httparse::ParserConfig::default().parse_response_with_uninit_headers(
@@ -101,12 +101,12 @@ pub(super) fn read_response(message: &Bytes) -> Option<Response<Bytes>> {
     let httparse::Status::Complete(head) = status.ok()? else { return None };
     let mut response = Response::new(message.slice(head..));
     *response.status_mut() = StatusCode::from_u16(parsed.code?).ok()?;
-    *response.headers_mut() = read_headers(message, parsed.headers)?;
+    *response.headers_mut() = to_header_map(message, parsed.headers)?;
     Some(response)
 }
 
 /// Converts headers, whose values share the memory of the message.
-fn read_headers(message: &Bytes, parsed: &[httparse::Header<'_>]) -> Option<HeaderMap> {
+fn to_header_map(message: &Bytes, parsed: &[httparse::Header<'_>]) -> Option<HeaderMap> {
     let mut headers = HeaderMap::with_capacity(parsed.len());
     for header in parsed {
         let name = match USUAL.iter().find(|usual| usual.as_str() == header.name) {

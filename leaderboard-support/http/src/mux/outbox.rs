@@ -29,7 +29,7 @@ const EARLY_WRITE_FRAMES: usize = 64;
 
 #[derive(Debug, Default)]
 pub(super) struct Outbox {
-    frames: Mutex<Waiting>,
+    frames: Mutex<FrameQueue>,
     /// There is something to write, or nothing more to come.
     changed: Notify,
     /// Something was written.
@@ -37,7 +37,7 @@ pub(super) struct Outbox {
 }
 
 #[derive(Debug, Default)]
-struct Waiting {
+struct FrameQueue {
     bytes: BytesMut,
     /// Permits that are returned when these bytes are written.
     shares: Vec<OwnedSemaphorePermit>,
@@ -45,22 +45,22 @@ struct Waiting {
     /// The number of frames since the last write.
     count: usize,
     /// The connection, while the writing task does not use it.
-    idle: Option<Connection>,
+    idle: Option<WriteHalf>,
 }
 
-struct Connection(Pin<Box<dyn AsyncWrite + Send>>);
+struct WriteHalf(Pin<Box<dyn AsyncWrite + Send>>);
 
-impl fmt::Debug for Connection {
+impl fmt::Debug for WriteHalf {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Connection")
     }
 }
 
-impl Waiting {
+impl FrameQueue {
     /// Writes what the connection takes without waiting. The writing task has been woken for these
     /// frames: it writes the rest, flushes, and meets any error again.
     fn write_early(&mut self) {
-        let Some(Connection(connection)) = &mut self.idle else { return };
+        let Some(WriteHalf(connection)) = &mut self.idle else { return };
         let mut cx = Context::from_waker(Waker::noop());
         if let Poll::Ready(Ok(written)) = connection.as_mut().poll_write(&mut cx, &self.bytes) {
             self.bytes.advance(written);
@@ -70,7 +70,7 @@ impl Waiting {
 }
 
 impl Outbox {
-    fn frames(&self) -> MutexGuard<'_, Waiting> {
+    fn lock_queue(&self) -> MutexGuard<'_, FrameQueue> {
         self.frames.lock().unwrap_or_else(|poisoned| {
             // A panic may have left half of a frame, so nothing may be sent after it.
             let mut frames = PoisonError::into_inner(poisoned);
@@ -81,18 +81,18 @@ impl Outbox {
     }
 
     /// Adds a frame with the message that `write` appends; `false` if nothing can be sent any more.
-    pub(super) fn put(&self, number: u64, write: impl FnOnce(&mut BytesMut)) -> bool {
-        self.put_with(None, number, write)
+    pub(super) fn push(&self, number: u64, write: impl FnOnce(&mut BytesMut)) -> bool {
+        self.push_with_permit(None, number, write)
     }
 
     /// The same, but returns the permit `share` when the frame is written.
-    pub(super) fn put_with(
+    pub(super) fn push_with_permit(
         &self,
         share: Option<OwnedSemaphorePermit>,
         number: u64,
         write: impl FnOnce(&mut BytesMut),
     ) -> bool {
-        let mut frames = self.frames();
+        let mut frames = self.lock_queue();
         if frames.closed {
             return false;
         }
@@ -117,11 +117,11 @@ impl Outbox {
 
     /// Whether the limit is reached: new requests should use another connection.
     pub(super) fn is_full(&self) -> bool {
-        self.frames().bytes.len() >= WAITING_BYTES_MAX
+        self.lock_queue().bytes.len() >= WAITING_BYTES_MAX
     }
 
     /// Waits until the outbox has room, or nothing can be sent any more.
-    pub(super) async fn until_it_has_room(&self) {
+    pub(super) async fn wait_for_capacity(&self) {
         while self.is_full() {
             self.has_room.notified().await;
         }
@@ -129,7 +129,7 @@ impl Outbox {
 
     /// Accepts no more frames. Those that wait are still written.
     pub(super) fn close(&self) {
-        self.frames().closed = true;
+        self.lock_queue().closed = true;
         self.changed.notify_one();
     }
 
@@ -141,8 +141,8 @@ impl Outbox {
     ) -> io::Result<()> {
         let written = self.write_frames(Box::pin(connection)).await;
         // Also after an error: no task must wait for room that never comes.
-        let mut frames = self.frames();
-        *frames = Waiting { closed: true, ..Waiting::default() };
+        let mut frames = self.lock_queue();
+        *frames = FrameQueue { closed: true, ..FrameQueue::default() };
         drop(frames);
         self.has_room.notify_one();
         written
@@ -154,13 +154,13 @@ impl Outbox {
     ) -> io::Result<()> {
         let mut writing = BytesMut::new();
         loop {
-            self.frames().idle = Some(Connection(connection));
+            self.lock_queue().idle = Some(WriteHalf(connection));
             self.changed.notified().await;
             // All tasks that are ready now add their frames first: one write takes them all.
             tokio::task::yield_now().await;
             let (closed, shares) = {
-                let mut frames = self.frames();
-                Connection(connection) = frames.idle.take().expect("only this task takes it");
+                let mut frames = self.lock_queue();
+                WriteHalf(connection) = frames.idle.take().expect("only this task takes it");
                 frames.count = 0;
                 std::mem::swap(&mut frames.bytes, &mut writing);
                 (frames.closed, std::mem::take(&mut frames.shares))
@@ -192,35 +192,35 @@ impl Outbox {
 mod tests {
     use futures_util::FutureExt as _;
 
-    use super::super::Frames;
+    use super::super::FrameReader;
     use super::*;
 
     /// As with TLS, the bytes of an early write stay in a buffer, and no later frame comes.
     #[tokio::test]
-    async fn an_early_write_is_flushed() {
+    async fn early_write_is_flushed() {
         let (near, far) = tokio::io::duplex(1 << 20);
         let outbox = std::sync::Arc::new(Outbox::default());
         let writing = std::sync::Arc::clone(&outbox);
         tokio::spawn(async move { writing.write_to(tokio::io::BufWriter::new(near)).await });
-        while outbox.frames().idle.is_none() {
+        while outbox.lock_queue().idle.is_none() {
             tokio::task::yield_now().await;
         }
-        (0..EARLY_WRITE_FRAMES).for_each(|_| assert!(outbox.put(1, |_| {})));
-        assert!(outbox.frames().bytes.is_empty());
-        assert!(timeout(STALL_MAX, Frames::new(far).next()).await.unwrap().unwrap().is_some());
+        (0..EARLY_WRITE_FRAMES).for_each(|_| assert!(outbox.push(1, |_| {})));
+        assert!(outbox.lock_queue().bytes.is_empty());
+        assert!(timeout(STALL_MAX, FrameReader::new(far).next()).await.unwrap().unwrap().is_some());
     }
 
     /// The smaller connection takes only a part of an early write, which ends within a frame.
     #[tokio::test]
-    async fn many_frames_leave_before_the_writing_task_runs_and_stay_in_order() {
+    async fn early_write_bypasses_writer_task_and_keeps_order() {
         for room in [50, 1 << 20] {
             let (near, far) = tokio::io::duplex(room);
-            let (outbox, mut frames) = (Outbox::default(), Frames::new(far));
+            let (outbox, mut frames) = (Outbox::default(), FrameReader::new(far));
             let mut writing = Box::pin(outbox.write_to(near));
             assert!(writing.as_mut().now_or_never().is_none());
             let last = 3 * EARLY_WRITE_FRAMES as u64 + 1;
             for number in 1..=last {
-                assert!(outbox.put(number, |out| out.put_u64(number)));
+                assert!(outbox.push(number, |out| out.put_u64(number)));
             }
             let frame = |number: u64| Some((number, number.to_be_bytes().to_vec().into()));
             assert_eq!(frames.next().now_or_never().expect("written early").unwrap(), frame(1));

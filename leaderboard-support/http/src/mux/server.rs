@@ -18,9 +18,9 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-use super::message::{put_response, read_request};
+use super::message::{parse_request, put_response};
 use super::outbox::Outbox;
-use super::{FAREWELL, Frames, PATH, PROTOCOL};
+use super::{FrameReader, GOAWAY, PATH, PROTOCOL};
 use crate::body::{Body, Response};
 use crate::headers::FORWARDED_FOR;
 
@@ -41,11 +41,11 @@ pub(super) const READ_KIB: usize = 128;
 const ANSWER_BYTES_MAX: usize = 1 << 20;
 
 /// How long the node waits for another request after its farewell.
-const FAREWELL_GRACE: Duration = Duration::from_secs(1);
+const GOAWAY_GRACE: Duration = Duration::from_secs(1);
 
 /// Whether this request asks for a trunk. A request that has come through another proxy gets none,
 /// because the proxy's clients could then bypass its rules.
-pub fn wants_trunk<B>(request: &Request<B>) -> bool {
+pub fn is_mux_upgrade<B>(request: &Request<B>) -> bool {
     let headers = request.headers();
     let is_upgrade = |value: &HeaderValue| value.as_bytes().eq_ignore_ascii_case(b"upgrade");
     request.method() == Method::GET
@@ -56,12 +56,12 @@ pub fn wants_trunk<B>(request: &Request<B>) -> bool {
 }
 
 /// A response that is being made.
-type Answering = Pin<Box<dyn Future<Output = Response> + Send>>;
+type ResponseFuture = Pin<Box<dyn Future<Output = Response> + Send>>;
 
 /// Answers the requests on trunks.
 #[derive(Clone)]
-pub struct TrunkServer {
-    answer: Arc<dyn Fn(Request<Body>, IpAddr) -> Answering + Send + Sync>,
+pub struct MuxServer {
+    answer: Arc<dyn Fn(Request<Body>, IpAddr) -> ResponseFuture + Send + Sync>,
     /// Turns true when the node stops; the sender notices when all receivers are dropped.
     stopping: watch::Receiver<bool>,
     /// The node closes a trunk after this time without requests.
@@ -70,7 +70,7 @@ pub struct TrunkServer {
     budget: Arc<Semaphore>,
 }
 
-impl TrunkServer {
+impl MuxServer {
     /// Answers requests with `answer`, which gets the balancer's address, until `stopping`.
     pub fn new<F>(
         answer: impl Fn(Request<Body>, IpAddr) -> F + Send + Sync + 'static,
@@ -81,7 +81,9 @@ impl TrunkServer {
         F: Future<Output = Response> + Send + 'static,
     {
         Self {
-            answer: Arc::new(move |request, peer| -> Answering { Box::pin(answer(request, peer)) }),
+            answer: Arc::new(move |request, peer| -> ResponseFuture {
+                Box::pin(answer(request, peer))
+            }),
             stopping,
             idle_max,
             places: Arc::new(Semaphore::new(TRUNKS_MAX)),
@@ -131,7 +133,7 @@ impl TrunkServer {
         let mut writer = tokio::spawn(async move { writing.write_to(write).await });
         let mut tasks = JoinSet::new();
         let read = tokio::select! {
-            read = self.take_in(Frames::new(read), peer, &outbox, &mut tasks) => read,
+            read = self.read_requests(FrameReader::new(read), peer, &outbox, &mut tasks) => read,
             written = &mut writer => return written.map_err(io::Error::other)?,
         };
         if read.is_err() {
@@ -145,19 +147,19 @@ impl TrunkServer {
     }
 
     /// Reads requests until the balancer sends no more.
-    async fn take_in(
+    async fn read_requests(
         &mut self,
-        mut frames: Frames<impl AsyncRead + Unpin>,
+        mut frames: FrameReader<impl AsyncRead + Unpin>,
         peer: IpAddr,
         outbox: &Arc<Outbox>,
         tasks: &mut JoinSet<()>,
     ) -> io::Result<()> {
         let mut said_farewell = false;
         loop {
-            outbox.until_it_has_room().await;
-            let patience = if said_farewell { FAREWELL_GRACE } else { self.idle_max };
+            outbox.wait_for_capacity().await;
+            let patience = if said_farewell { GOAWAY_GRACE } else { self.idle_max };
             // One read brings many frames, and only the wait for it needs a timer.
-            let frame = match frames.take() {
+            let frame = match frames.take_buffered() {
                 Ok(None) => tokio::select! {
                     biased;
                     _ = self.stopping.wait_for(|stopping| *stopping), if !said_farewell => None,
@@ -170,29 +172,30 @@ impl TrunkServer {
                     return Ok(()); // No request has arrived since the farewell.
                 }
                 said_farewell = true;
-                outbox.put(FAREWELL, |_| {});
+                outbox.push(GOAWAY, |_| {});
                 continue;
             };
             let Some((number, message)) = frame? else { return Ok(()) };
-            let request = read_request(&message);
+            let request = parse_request(&message);
             let share = match &request {
-                Some(request) => self.share_of(request, message.len()).await,
+                Some(request) => self.reserve_memory(request, message.len()).await,
                 None => None,
             };
             let (Some(request), Some(share)) = (request, share) else {
                 let status = StatusCode::MISDIRECTED_REQUEST;
-                outbox.put(number, |out| put_response(out, status, &HeaderMap::new(), b""));
+                outbox.push(number, |out| put_response(out, status, &HeaderMap::new(), b""));
                 continue;
             };
-            let unanswered = Unanswered { outbox: Arc::clone(outbox), number, share: Some(share) };
-            tasks.spawn(answer_into(self.answer_one(request, peer), unanswered));
+            let unanswered =
+                ResponseGuard { outbox: Arc::clone(outbox), number, share: Some(share) };
+            tasks.spawn(send_response(self.handle_request(request, peer), unanswered));
             while tasks.try_join_next().is_some() {}
         }
     }
 
     /// Reserves memory for the request and its answer. `None` for a read when there is none: without
     /// a leader, many reads wait for one, and those that need none must not wait behind them.
-    async fn share_of(
+    async fn reserve_memory(
         &self,
         request: &Request<Bytes>,
         bytes: usize,
@@ -207,67 +210,71 @@ impl TrunkServer {
         Some(budget.acquire_many_owned(weight).await.expect("the semaphore is never closed"))
     }
 
-    fn answer_one(
+    fn handle_request(
         &self,
         request: Request<Bytes>,
         peer: IpAddr,
-    ) -> impl Future<Output = Option<Answer>> + use<> {
+    ) -> impl Future<Output = Option<BufferedResponse>> + use<> {
         let is_safe = request.method().is_safe();
         let answering = (self.answer)(request.map(Body::from), peer);
         async move {
             let (head, body) = answering.await.into_parts();
             // A response that goes on for long, or for ever, needs a separate connection.
             if is_safe && body.size_hint().exact().is_none() {
-                return Some(Answer::elsewhere());
+                return Some(BufferedResponse::misdirected());
             }
             let body = match body {
-                Body::Whole(bytes) => bytes,
+                Body::Full(bytes) => bytes,
                 Body::Streamed(body) => body.collect().await.ok()?.to_bytes(),
             };
             // Only requests that may be sent again come over a trunk, so also those that are not
             // safe.
             if body.len() > ANSWER_BYTES_MAX {
-                return Some(Answer::elsewhere());
+                return Some(BufferedResponse::misdirected());
             }
-            Some(Answer { status: head.status, headers: head.headers, body })
+            Some(BufferedResponse { status: head.status, headers: head.headers, body })
         }
     }
 }
 
 /// A complete answer.
-struct Answer {
+struct BufferedResponse {
     status: StatusCode,
     headers: HeaderMap,
     body: Bytes,
 }
 
-impl Answer {
+impl BufferedResponse {
     /// The balancer should use another connection.
-    fn elsewhere() -> Self {
+    fn misdirected() -> Self {
         let (headers, body) = (HeaderMap::new(), Bytes::new());
         Self { status: StatusCode::MISDIRECTED_REQUEST, headers, body }
     }
 }
 
 /// A request without an answer yet. When dropped, even by a panic, it reports that there is none.
-struct Unanswered {
+struct ResponseGuard {
     outbox: Arc<Outbox>,
     number: u64,
     share: Option<OwnedSemaphorePermit>,
 }
 
-impl Drop for Unanswered {
+impl Drop for ResponseGuard {
     fn drop(&mut self) {
         if let Some(share) = self.share.take() {
-            self.outbox.put_with(Some(share), self.number, |_| {});
+            self.outbox.push_with_permit(Some(share), self.number, |_| {});
         }
     }
 }
 
-async fn answer_into(answering: impl Future<Output = Option<Answer>>, mut to: Unanswered) {
-    if let Some(Answer { status, headers, body }) = answering.await {
+async fn send_response(
+    answering: impl Future<Output = Option<BufferedResponse>>,
+    mut to: ResponseGuard,
+) {
+    if let Some(BufferedResponse { status, headers, body }) = answering.await {
         // Fails when the connection is broken, so that nobody can get the answer.
         let share = to.share.take();
-        to.outbox.put_with(share, to.number, |out| put_response(out, status, &headers, &body));
+        to.outbox
+            .push_with_permit(share, to.number, |out| put_response(out, status, &headers, &body));
     }
 }

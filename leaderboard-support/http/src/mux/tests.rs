@@ -17,14 +17,14 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-use super::message::{put_request, put_response, read_request, read_response};
+use super::message::{parse_request, parse_response, put_request, put_response};
 use super::server::{BUDGET_KIB, READ_KIB};
 use super::*;
 use crate::body::Body;
 use crate::connector::Connector;
 use crate::protection::{Authorities, Guard, Protection};
 
-const PATIENCE: Duration = Duration::from_secs(20);
+const TEST_TIMEOUT: Duration = Duration::from_secs(20);
 
 const HERE: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
 
@@ -45,12 +45,13 @@ impl Node {
         let guard = Guard::open(protection, address).unwrap();
         let (stop, mut stopping) = watch::channel(false);
         tokio::spawn(async move {
-            let trunk_server = TrunkServer::new(answer, PATIENCE, stopping.clone());
+            let trunk_server = MuxServer::new(handle_request, TEST_TIMEOUT, stopping.clone());
             while let Ok((stream, _)) = listener.accept().await {
-                let stream = guard.receive(stream.into(), PATIENCE, &mut stopping).await.unwrap();
+                let stream =
+                    guard.accept(stream.into(), TEST_TIMEOUT, &mut stopping).await.unwrap();
                 let trunk_server = trunk_server.clone();
                 let service = service_fn(move |mut request| {
-                    let wanted = knows_trunks && wants_trunk(&request);
+                    let wanted = knows_trunks && is_mux_upgrade(&request);
                     let accepted = wanted.then(|| trunk_server.accept(&mut request, HERE, ()));
                     async move { Ok::<_, Infallible>(accepted.unwrap_or_default()) }
                 });
@@ -61,16 +62,16 @@ impl Node {
         Self { address, stop }
     }
 
-    async fn trunk(&self) -> Trunk {
-        open(self.address).await.unwrap().expect("it knows trunks")
+    async fn connect_mux(&self) -> MuxClient {
+        open_mux(self.address).await.unwrap().expect("it knows trunks")
     }
 }
 
-async fn open(address: SocketAddr) -> io::Result<Option<Trunk>> {
-    Trunk::open(&Connector::new(PATIENCE, None), &address.into(), None).await
+async fn open_mux(address: SocketAddr) -> io::Result<Option<MuxClient>> {
+    MuxClient::open(&Connector::new(TEST_TIMEOUT, None), &address.into(), None).await
 }
 
-async fn answer(request: Request<Body>, _peer: IpAddr) -> Response<Body> {
+async fn handle_request(request: Request<Body>, _peer: IpAddr) -> Response<Body> {
     let (head, body) = request.into_parts();
     let body = body.collect().await.unwrap().to_bytes();
     match head.uri.path() {
@@ -84,20 +85,24 @@ async fn answer(request: Request<Body>, _peer: IpAddr) -> Response<Body> {
     Response::builder().status(201).header("x-echo", "yes").body(Body::from(body)).unwrap()
 }
 
-async fn ask(trunk: &Trunk, path: &'static str, body: &[u8]) -> Result<Response<Bytes>, AskError> {
+async fn send_request(
+    trunk: &MuxClient,
+    path: &'static str,
+    body: &[u8],
+) -> Result<Response<Bytes>, MuxError> {
     let head = RequestHead {
         method: if body.is_empty() { &Method::GET } else { &Method::POST },
         target: &PathAndQuery::from_static(path),
         headers: &HeaderMap::new(),
         instead: None,
     };
-    timeout(PATIENCE, trunk.ask(&head, body)).await.expect("an answer in time")
+    timeout(TEST_TIMEOUT, trunk.request(&head, body)).await.expect("an answer in time")
 }
 
 #[tokio::test]
-async fn everybody_gets_the_answer_to_the_own_question() {
+async fn concurrent_requests_get_matching_responses() {
     let node = Node::start(true).await;
-    let trunk = std::sync::Arc::new(node.trunk().await);
+    let trunk = std::sync::Arc::new(node.connect_mux().await);
     let mut asking = tokio::task::JoinSet::new();
     for number in 0..500 {
         let trunk = std::sync::Arc::clone(&trunk);
@@ -105,7 +110,7 @@ async fn everybody_gets_the_answer_to_the_own_question() {
             // The first requests are answered last.
             let path = if number % 3 == 0 { "/late" } else { "/" };
             let body = format!("question {number}");
-            let answer = ask(&trunk, path, body.as_bytes()).await.unwrap();
+            let answer = send_request(&trunk, path, body.as_bytes()).await.unwrap();
             assert_eq!((answer.status(), answer.body()), (StatusCode::CREATED, &Bytes::from(body)));
             assert_eq!(answer.headers()["x-echo"], "yes");
         });
@@ -117,17 +122,18 @@ async fn everybody_gets_the_answer_to_the_own_question() {
 
 /// TLS buffers data that the system does not accept yet, and needs a flush to send it.
 #[tokio::test]
-async fn by_tls_nothing_is_left_behind() {
+async fn large_messages_over_tls_are_flushed() {
     let directory = tempfile::tempdir().unwrap();
     let tls = Some(crate::protection::CertificateFiles::self_signed(directory.path()));
     let node = Node::start_with(true, &Protection { tls, ..Protection::default() }).await;
     let authorities = Authorities::open(&directory.path().join("ca.pem")).unwrap();
     let address = format!("https://{}", node.address).parse().unwrap();
-    let connector = Connector::new(PATIENCE, Some(authorities));
-    let trunk = Trunk::open(&connector, &address, None).await.unwrap().expect("it knows trunks");
+    let connector = Connector::new(TEST_TIMEOUT, Some(authorities));
+    let trunk =
+        MuxClient::open(&connector, &address, None).await.unwrap().expect("it knows trunks");
     let body = vec![b'x'; 300_000];
     for _ in 0..20 {
-        let questions = [&body[..], b"short", &body].map(|body| ask(&trunk, "/", body));
+        let questions = [&body[..], b"short", &body].map(|body| send_request(&trunk, "/", body));
         let [first, short, last] = questions;
         let (first, short, last) = tokio::join!(first, short, last);
         assert_eq!([first, short, last].map(|it| it.unwrap().body().len()), [300_000, 5, 300_000]);
@@ -135,42 +141,42 @@ async fn by_tls_nothing_is_left_behind() {
 }
 
 #[tokio::test]
-async fn a_node_that_knows_no_trunks_is_no_error() {
+async fn open_returns_none_without_mux_support() {
     let node = Node::start(false).await;
-    assert!(open(node.address).await.unwrap().is_none());
+    assert!(open_mux(node.address).await.unwrap().is_none());
 }
 
 /// Without a leader, many requests wait for one. Those that need none must not wait behind them.
 #[tokio::test]
-async fn without_room_reads_are_sent_elsewhere() {
+async fn reads_over_memory_budget_need_separate_connection() {
     let node = Node::start(true).await;
-    let trunk = std::sync::Arc::new(node.trunk().await);
+    let trunk = std::sync::Arc::new(node.connect_mux().await);
     let mut waiting = tokio::task::JoinSet::new();
     for _ in 0..BUDGET_KIB / READ_KIB + 1 {
         let trunk = std::sync::Arc::clone(&trunk);
-        waiting.spawn(async move { ask(&trunk, "/never", b"").await });
+        waiting.spawn(async move { send_request(&trunk, "/never", b"").await });
     }
     let refused = waiting.join_next().await.expect("one too many").unwrap();
-    assert!(matches!(refused, Err(AskError::NotHere)));
-    assert!(matches!(ask(&trunk, "/", b"").await, Err(AskError::NotHere)));
+    assert!(matches!(refused, Err(MuxError::UseSeparate)));
+    assert!(matches!(send_request(&trunk, "/", b"").await, Err(MuxError::UseSeparate)));
 }
 
 #[tokio::test]
-async fn what_is_long_or_goes_on_for_ever_is_sent_elsewhere() {
+async fn large_or_streamed_response_needs_separate_connection() {
     let node = Node::start(true).await;
-    let trunk = node.trunk().await;
+    let trunk = node.connect_mux().await;
     for body in [&b""[..], b"a read with a body"] {
-        assert!(matches!(ask(&trunk, "/long", body).await, Err(AskError::NotHere)));
+        assert!(matches!(send_request(&trunk, "/long", body).await, Err(MuxError::UseSeparate)));
     }
-    assert!(matches!(ask(&trunk, "/events", b"").await, Err(AskError::NotHere)));
-    assert!(ask(&trunk, "/", b"").await.is_ok(), "the others do not notice");
+    assert!(matches!(send_request(&trunk, "/events", b"").await, Err(MuxError::UseSeparate)));
+    assert!(send_request(&trunk, "/", b"").await.is_ok(), "the others do not notice");
 }
 
 #[tokio::test]
-async fn a_node_that_stops_answers_what_it_has_and_wants_nothing_new() {
+async fn stopping_node_drains_and_rejects_new_requests() {
     let node = Node::start(true).await;
-    let trunk = node.trunk().await;
-    let late = ask(&trunk, "/late", b"late");
+    let trunk = node.connect_mux().await;
+    let late = send_request(&trunk, "/late", b"late");
     let stopping = async {
         tokio::time::sleep(Duration::from_millis(20)).await;
         node.stop.send_replace(true);
@@ -178,23 +184,24 @@ async fn a_node_that_stops_answers_what_it_has_and_wants_nothing_new() {
     let (answer, ()) = tokio::join!(late, stopping);
     assert_eq!(answer.unwrap().body(), "late");
     assert!(trunk.is_closed());
-    assert!(matches!(ask(&trunk, "/", b"").await, Err(AskError::NotHere)));
+    assert!(matches!(send_request(&trunk, "/", b"").await, Err(MuxError::UseSeparate)));
 }
 
 #[tokio::test]
-async fn a_request_that_panics_has_no_answer_and_the_others_do_not_notice() {
+async fn handler_panic_fails_only_its_request() {
     let node = Node::start(true).await;
-    let trunk = node.trunk().await;
-    let (panicked, late) = tokio::join!(ask(&trunk, "/panic", b""), ask(&trunk, "/late", b"late"));
-    assert!(matches!(panicked, Err(AskError::Broken(_))), "{panicked:?}");
+    let trunk = node.connect_mux().await;
+    let (panicked, late) =
+        tokio::join!(send_request(&trunk, "/panic", b""), send_request(&trunk, "/late", b"late"));
+    assert!(matches!(panicked, Err(MuxError::Broken(_))), "{panicked:?}");
     assert_eq!(late.unwrap().body(), "late");
     assert!(!trunk.is_closed());
 }
 
 #[tokio::test]
-async fn what_cannot_be_read_is_sent_elsewhere_and_the_others_do_not_notice() {
+async fn unparsable_request_falls_back_without_affecting_others() {
     let node = Node::start(true).await;
-    let trunk = node.trunk().await;
+    let trunk = node.connect_mux().await;
     let mut headers = HeaderMap::new();
     for number in 0..200 {
         let name: HeaderName = format!("x-{number}").parse().unwrap();
@@ -203,13 +210,14 @@ async fn what_cannot_be_read_is_sent_elsewhere_and_the_others_do_not_notice() {
     let target = PathAndQuery::from_static("/");
     let head =
         RequestHead { method: &Method::GET, target: &target, headers: &headers, instead: None };
-    let (refused, late) = tokio::join!(trunk.ask(&head, b""), ask(&trunk, "/late", b"late"));
-    assert!(matches!(refused, Err(AskError::NotHere)), "{refused:?}");
+    let (refused, late) =
+        tokio::join!(trunk.request(&head, b""), send_request(&trunk, "/late", b"late"));
+    assert!(matches!(refused, Err(MuxError::UseSeparate)), "{refused:?}");
     assert_eq!(late.unwrap().body(), "late");
 }
 
 #[tokio::test]
-async fn a_broken_connection_leaves_nobody_waiting() {
+async fn broken_connection_fails_pending_requests() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     let node = async {
@@ -223,20 +231,20 @@ async fn a_broken_connection_leaves_nobody_waiting() {
         }
     };
     let asked = async {
-        let trunk = open(address).await.unwrap().expect("it knows trunks");
-        let lost = ask(&trunk, "/", b"question").await;
-        assert!(matches!(lost, Err(AskError::Broken(_))), "{lost:?}");
+        let trunk = open_mux(address).await.unwrap().expect("it knows trunks");
+        let lost = send_request(&trunk, "/", b"question").await;
+        assert!(matches!(lost, Err(MuxError::Broken(_))), "{lost:?}");
         assert!(trunk.is_closed());
     };
     tokio::join!(node, asked);
 }
 
 #[tokio::test]
-async fn a_trunk_that_nobody_uses_ends() {
+async fn idle_mux_is_closed() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     let (_stop, stopping) = watch::channel(false);
-    let trunk_server = TrunkServer::new(answer, Duration::from_millis(50), stopping);
+    let trunk_server = MuxServer::new(handle_request, Duration::from_millis(50), stopping);
     let serving = async {
         let (stream, _) = listener.accept().await.unwrap();
         let service = service_fn(|mut request| {
@@ -246,35 +254,35 @@ async fn a_trunk_that_nobody_uses_ends() {
         let serving = http1::Builder::new().serve_connection(TokioIo::new(stream), service);
         serving.with_upgrades().await.unwrap();
     };
-    let (trunk, ()) = tokio::join!(open(address), serving);
+    let (trunk, ()) = tokio::join!(open_mux(address), serving);
     let trunk = trunk.unwrap().expect("it knows trunks");
     let closed = async {
         while !trunk.is_closed() {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
-    timeout(PATIENCE, closed).await.expect("the node says farewell");
+    timeout(TEST_TIMEOUT, closed).await.expect("the node says farewell");
 }
 
 #[tokio::test]
-async fn who_gives_up_is_forgotten() {
+async fn cancelled_request_is_unregistered() {
     let node = Node::start(true).await;
-    let trunk = node.trunk().await;
+    let trunk = node.connect_mux().await;
     let head = RequestHead {
         method: &Method::GET,
         target: &PathAndQuery::from_static("/late"),
         headers: &HeaderMap::new(),
         instead: None,
     };
-    let given_up = timeout(Duration::from_millis(10), trunk.ask(&head, b"")).await;
+    let given_up = timeout(Duration::from_millis(10), trunk.request(&head, b"")).await;
     assert!(given_up.is_err());
-    assert_eq!(trunk.waiting(), 0);
+    assert_eq!(trunk.pending_count(), 0);
     // The late answer is dropped, and the next request gets its own.
-    assert_eq!(ask(&trunk, "/late", b"mine").await.unwrap().body(), "mine");
+    assert_eq!(send_request(&trunk, "/late", b"mine").await.unwrap().body(), "mine");
 }
 
 #[tokio::test]
-async fn nonsense_ends_a_trunk_and_nothing_else() {
+async fn malformed_frame_closes_only_its_mux() {
     let node = Node::start(true).await;
     let upgrade = format!(
         "GET {PATH} HTTP/1.1\r\nhost: a\r\nconnection: upgrade\r\nupgrade: {}\r\n\r\n",
@@ -288,13 +296,13 @@ async fn nonsense_ends_a_trunk_and_nothing_else() {
         stream.shutdown().await.unwrap();
         let mut answer = Vec::new();
         let reading = tokio::io::AsyncReadExt::read_to_end(&mut stream, &mut answer);
-        timeout(PATIENCE, reading).await.expect("the node closes").unwrap();
+        timeout(TEST_TIMEOUT, reading).await.expect("the node closes").unwrap();
         assert!(answer.starts_with(b"HTTP/1.1 101"));
     }
-    assert!(ask(&node.trunk().await, "/", b"").await.is_ok());
+    assert!(send_request(&node.connect_mux().await, "/", b"").await.is_ok());
 }
 
-fn headers() -> impl Strategy<Value = HeaderMap> {
+fn arbitrary_headers() -> impl Strategy<Value = HeaderMap> {
     let header = ("[a-z][a-z0-9-]{0,12}", "([!-~]([ -~]{0,20}[!-~])?)?");
     prop::collection::vec(header, 0..8).prop_map(|headers| {
         let header = |(name, value): (String, String)| -> (HeaderName, HeaderValue) {
@@ -306,8 +314,8 @@ fn headers() -> impl Strategy<Value = HeaderMap> {
 
 proptest! {
     #[test]
-    fn messages_arrive_as_they_were_sent(
-        headers in headers(),
+    fn messages_round_trip_through_encoding(
+        headers in arbitrary_headers(),
         target in "/[a-z0-9/?=%.]{0,30}",
         body in prop::collection::vec(any::<u8>(), 0..100),
         status in 200_u16..600,
@@ -318,7 +326,7 @@ proptest! {
             RequestHead { method: &Method::PUT, target: &target, headers: &headers, instead: None };
         let mut bytes = BytesMut::new();
         put_request(&mut bytes, &head, &host, &body);
-        let request = read_request(&bytes.split().freeze()).unwrap();
+        let request = parse_request(&bytes.split().freeze()).unwrap();
         prop_assert_eq!(request.method(), Method::PUT);
         prop_assert_eq!(request.uri().path_and_query(), Some(&target));
         prop_assert_eq!(&request.body()[..], &body[..]);
@@ -328,15 +336,15 @@ proptest! {
 
         let status = StatusCode::from_u16(status).unwrap();
         put_response(&mut bytes, status, &headers, &body);
-        let response = read_response(&bytes.freeze()).unwrap();
+        let response = parse_response(&bytes.freeze()).unwrap();
         prop_assert_eq!(response.status(), status);
         prop_assert_eq!(response.headers(), &headers);
         prop_assert_eq!(&response.body()[..], &body[..]);
     }
 
     #[test]
-    fn any_bytes_are_a_message_or_none(bytes in prop::collection::vec(any::<u8>(), 0..300)) {
+    fn message_parsers_never_panic_on_arbitrary_bytes(bytes in prop::collection::vec(any::<u8>(), 0..300)) {
         let bytes = Bytes::from(bytes);
-        let _ = (read_request(&bytes), read_response(&bytes));
+        let _ = (parse_request(&bytes), parse_response(&bytes));
     }
 }

@@ -10,7 +10,7 @@ use serde_json::{Map, Value, json};
 use super::{ALWAYS, Document, shared};
 use crate::problem::Code;
 
-/// An operation that is being described. [`Operation::end`] adds it to the document.
+/// An operation that is being described. [`Operation::finish`] adds it to the document.
 #[must_use = "it has to be ended"]
 pub struct Operation<'d> {
     document: &'d mut Document,
@@ -57,7 +57,7 @@ impl<'d> Operation<'d> {
         let members = members.map(|(name, value)| (name.to_owned(), value)).into_iter().collect();
         let names = path.split('{').filter_map(|rest| Some(rest.split_once('}')?.0));
         Self {
-            parameters: names.map(shared::segment).collect(),
+            parameters: names.map(shared::path_parameter).collect(),
             document,
             method,
             path: path.to_owned(),
@@ -69,26 +69,31 @@ impl<'d> Operation<'d> {
     }
 
     /// Adds a description to the summary.
-    pub fn about(mut self, description: &str) -> Self {
+    pub fn with_description(mut self, description: &str) -> Self {
         self.members.insert("description".to_owned(), description.into());
         self
     }
 
-    fn shared(&mut self, names: &[&str]) {
+    fn add_shared_params(&mut self, names: &[&str]) {
         let reference = |name| json!({ "$ref": format!("#/components/parameters/{name}") });
         self.parameters.extend(names.iter().map(reference));
     }
 
     /// A read of a board, with the consistency that the client requests.
-    pub fn reads(mut self) -> Self {
-        self.shared(&["consistency", "Consistency", "Raft-Min-Index", "Request-Timeout"]);
+    pub fn board_read(mut self) -> Self {
+        self.add_shared_params(&[
+            "consistency",
+            "Consistency",
+            "Raft-Min-Index",
+            "Request-Timeout",
+        ]);
         self.headers.extend(PLACE);
         self.headers.push("ETag");
         if self.method == "GET" {
-            self.shared(&["If-None-Match"]);
-            self.respond(StatusCode::NOT_MODIFIED, "The client's copy is current.", None);
+            self.add_shared_params(&["If-None-Match"]);
+            self.add_response(StatusCode::NOT_MODIFIED, "The client's copy is current.", None);
         }
-        self.refuses(&[
+        self.error_codes(&[
             Code::ConflictingParameters,
             Code::InvalidHeader,
             Code::OutOfRange,
@@ -102,22 +107,22 @@ impl<'d> Operation<'d> {
     }
 
     /// The response is not older than an earlier one, if the client requests that.
-    pub fn keeps_to_session(mut self) -> Self {
-        self.shared(&["Raft-Min-Index"]);
+    pub fn with_min_index(mut self) -> Self {
+        self.add_shared_params(&["Raft-Min-Index"]);
         self
     }
 
     /// The response is as fresh as the client requests.
-    pub fn fresh_as_asked(mut self) -> Self {
-        self.shared(&["consistency", "Consistency", "Raft-Min-Index"]);
-        self.refuses(&[Code::ConflictingParameters, Code::OutOfRange, Code::WrongType])
+    pub fn with_consistency(mut self) -> Self {
+        self.add_shared_params(&["consistency", "Consistency", "Raft-Min-Index"]);
+        self.error_codes(&[Code::ConflictingParameters, Code::OutOfRange, Code::WrongType])
     }
 
     /// A read whose response continues for as long as the client reads it.
-    pub fn follows(mut self) -> Self {
-        self.shared(&["Request-Timeout"]);
+    pub fn streaming_read(mut self) -> Self {
+        self.add_shared_params(&["Request-Timeout"]);
         self.headers.extend(PLACE);
-        self.refuses(&[
+        self.error_codes(&[
             Code::InvalidHeader,
             Code::NoLeader,
             Code::Overloaded,
@@ -128,18 +133,18 @@ impl<'d> Operation<'d> {
     }
 
     /// A write to boards, which may depend on their entity tag.
-    pub fn changes(mut self) -> Self {
-        self.shared(&["If-Match"]);
-        self.writes().refuses(&[Code::ConditionFailed])
+    pub fn conditional_write(mut self) -> Self {
+        self.add_shared_params(&["If-Match"]);
+        self.idempotent_write().error_codes(&[Code::ConditionFailed])
     }
 
     /// A write that is committed before the response, and can be repeated with the same idempotency
     /// key.
-    pub fn writes(mut self) -> Self {
-        self.shared(&["Idempotency-Key", "Request-Timeout"]);
+    pub fn idempotent_write(mut self) -> Self {
+        self.add_shared_params(&["Idempotency-Key", "Request-Timeout"]);
         self.headers.extend(PLACE);
         self.headers.extend(["Idempotency-Key", "Idempotency-Recorded", "Idempotency-Replayed"]);
-        self.refuses(&[
+        self.error_codes(&[
             Code::InvalidHeader,
             Code::IdempotencyKeyReused,
             Code::NodesDiffer,
@@ -153,13 +158,13 @@ impl<'d> Operation<'d> {
             Code::Interrupted,
             Code::DeadlinePassed,
         ])
-        .reads_body()
+        .with_body_errors()
     }
 
     /// An operator's request. It has no idempotency key: see `operations`.
-    pub fn operates(mut self) -> Self {
-        self.shared(&["Request-Timeout"]);
-        self.refuses(&[
+    pub fn admin_request(mut self) -> Self {
+        self.add_shared_params(&["Request-Timeout"]);
+        self.error_codes(&[
             Code::CrossOrigin,
             Code::InvalidHeader,
             Code::NoLeader,
@@ -170,11 +175,11 @@ impl<'d> Operation<'d> {
             Code::Interrupted,
             Code::DeadlinePassed,
         ])
-        .reads_body()
+        .with_body_errors()
     }
 
-    fn reads_body(self) -> Self {
-        self.refuses(&[
+    fn with_body_errors(self) -> Self {
+        self.error_codes(&[
             Code::MalformedJson,
             Code::WrongType,
             Code::IncompleteBody,
@@ -189,7 +194,7 @@ impl<'d> Operation<'d> {
         self.parameters.push(json!({
             "name": name, "in": "query", "description": description, "schema": schema,
         }));
-        self.refuses(&[Code::WrongType, Code::OutOfRange])
+        self.error_codes(&[Code::WrongType, Code::OutOfRange])
     }
 
     /// An optional header of the request.
@@ -201,20 +206,20 @@ impl<'d> Operation<'d> {
     }
 
     /// The JSON object in the request body; `required` if the request makes no sense without it.
-    pub fn takes(self, required: bool, schema: &Value, examples: &Value) -> Self {
+    pub fn json_body(self, required: bool, schema: &Value, examples: &Value) -> Self {
         let json = json!({ "schema": schema, "examples": examples });
-        self.takes_any(required, &json!({ "application/json": json }))
+        self.request_body(required, &json!({ "application/json": json }))
     }
 
     /// The same, in any of these media types.
-    pub fn takes_any(mut self, required: bool, content: &Value) -> Self {
+    pub fn request_body(mut self, required: bool, content: &Value) -> Self {
         let body = json!({ "required": required, "content": content });
         self.members.insert("requestBody".to_owned(), body);
-        self.refuses(&[Code::MissingParameter, Code::OutOfRange]).reads_body()
+        self.error_codes(&[Code::MissingParameter, Code::OutOfRange]).with_body_errors()
     }
 
     /// Responds with JSON like this example.
-    pub fn answers<T: Serialize + JsonSchema>(
+    pub fn json_response<T: Serialize + JsonSchema>(
         mut self,
         status: StatusCode,
         description: &str,
@@ -223,32 +228,32 @@ impl<'d> Operation<'d> {
         let schema = self.document.schemas.subschema_for::<T>();
         let example = serde_json::to_value(example).expect("what is sent is JSON");
         let content = json!({ "application/json": { "schema": schema, "example": example } });
-        self.respond(status, description, Some(content));
+        self.add_response(status, description, Some(content));
         self
     }
 
     /// The header `Raft-Cluster` names the node's cluster.
-    pub fn names_cluster(mut self) -> Self {
+    pub fn with_cluster_header(mut self) -> Self {
         self.headers.push("Raft-Cluster");
         self
     }
 
     /// The header `Link` refers to the next page.
-    pub fn pages(mut self) -> Self {
+    pub fn paginated(mut self) -> Self {
         self.headers.push("Link");
         self
     }
 
     /// Responds with another media type.
-    pub fn answers_with(mut self, media_type: &str, description: &str) -> Self {
+    pub fn media_response(mut self, media_type: &str, description: &str) -> Self {
         let media_type = media_type.split(';').next().unwrap_or_default();
         let content = json!({ media_type: { "schema": { "type": "string" } } });
-        self.respond(StatusCode::OK, description, Some(content));
+        self.add_response(StatusCode::OK, description, Some(content));
         self
     }
 
     /// Responds with server-sent events, whose data are JSON objects.
-    pub fn streams(mut self, description: &str) -> Self {
+    pub fn sse_response(mut self, description: &str) -> Self {
         // The schema is about one event, as tools that support streams expect.
         let text = json!({ "type": "string" });
         let data = json!({ "type": "string", "contentMediaType": "application/json" });
@@ -257,20 +262,20 @@ impl<'d> Operation<'d> {
             "properties": { "id": text, "event": text, "data": data },
         });
         let content = json!({ "text/event-stream": { "schema": event } });
-        self.respond(StatusCode::OK, description, Some(content));
+        self.add_response(StatusCode::OK, description, Some(content));
         self
     }
 
     /// Responds with a file, which does not depend on the cluster.
-    pub fn file(mut self, media_type: &str) {
-        self.shared(&["If-None-Match"]);
+    pub fn file_response(mut self, media_type: &str) {
+        self.add_shared_params(&["If-None-Match"]);
         self.headers.push("ETag");
-        self.respond(StatusCode::NOT_MODIFIED, "The client's copy is current.", None);
+        self.add_response(StatusCode::NOT_MODIFIED, "The client's copy is current.", None);
         self.refusals.clear();
-        self.answers_with(media_type, "The file").end();
+        self.media_response(media_type, "The file").finish();
     }
 
-    fn respond(&mut self, status: StatusCode, description: &str, content: Option<Value>) {
+    fn add_response(&mut self, status: StatusCode, description: &str, content: Option<Value>) {
         let is_there = |name: &&str| match *name {
             "Retry-After" => status == StatusCode::SERVICE_UNAVAILABLE,
             "Idempotency-Recorded" => status.is_client_error(),
@@ -289,7 +294,7 @@ impl<'d> Operation<'d> {
     }
 
     /// Adds reasons for a refusal.
-    pub fn refuses(mut self, codes: &[Code]) -> Self {
+    pub fn error_codes(mut self, codes: &[Code]) -> Self {
         let new = codes.iter().filter(|code| !self.refusals.contains(code));
         let new: Vec<_> = new.copied().collect();
         self.refusals.extend(new);
@@ -297,18 +302,18 @@ impl<'d> Operation<'d> {
     }
 
     /// Distinguishes operations with the same path and method by the end of the last segment.
-    pub fn named(mut self, end: &str) -> Self {
+    pub fn path_suffix(mut self, end: &str) -> Self {
         self.path.push_str(end);
         self
     }
 
     /// Adds the operation to the document.
-    pub fn end(mut self) {
+    pub fn finish(mut self) {
         if self.path.contains("{board}") {
-            self = self.refuses(&[Code::InvalidName, Code::UnknownBoard]);
+            self = self.error_codes(&[Code::InvalidName, Code::UnknownBoard]);
         }
         if self.path.contains("{player}") {
-            self = self.refuses(&[Code::InvalidName, Code::UnknownPlayer]);
+            self = self.error_codes(&[Code::InvalidName, Code::UnknownPlayer]);
         }
         let mut by_status = BTreeMap::<StatusCode, BTreeSet<&str>>::new();
         for code in self.refusals.iter().chain(&BEFORE_A_NODE) {
@@ -320,7 +325,7 @@ impl<'d> Operation<'d> {
             let words: Vec<_> = words.into_iter().map(link).collect();
             let problem = json!({ "schema": { "$ref": "#/components/schemas/Problem" } });
             let content = json!({ "application/problem+json": problem });
-            self.respond(status, &words.join(", "), Some(content));
+            self.add_response(status, &words.join(", "), Some(content));
         }
         let responses = self.responses.into_iter().map(|(status, it)| (status.to_string(), it));
         self.members.insert("responses".to_owned(), responses.collect::<Map<_, _>>().into());

@@ -30,7 +30,7 @@ pub fn name_schema() -> Value {
 }
 
 /// A path segment.
-pub(super) fn segment(name: &str) -> Value {
+pub(super) fn path_parameter(name: &str) -> Value {
     let (schema, description, example) = match name {
         "member" => {
             let id = json!({ "type": "string", "pattern": "^[1-9][0-9]{0,17}$" });
@@ -94,7 +94,7 @@ pub(super) fn parameters() -> Value {
 }
 
 /// How clients send an API key.
-pub(super) fn key() -> Value {
+pub(super) fn security_scheme() -> Value {
     let description = "An API key, if the cluster requires one ([details](/docs/protection.md)).";
     json!({ "type": "http", "scheme": "bearer", "description": description })
 }

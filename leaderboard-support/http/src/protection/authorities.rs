@@ -10,7 +10,7 @@ use rustls::pki_types::pem::PemObject as _;
 use rustls::version::TLS13;
 use rustls::{ClientConfig, RootCertStore};
 
-use super::tell;
+use super::reload_logger;
 use super::tls::ALPN;
 
 /// Advice for operators who use TLS without naming an authority.
@@ -26,12 +26,12 @@ impl Authorities {
     /// Reads the file.
     pub fn open(file: &Path) -> Result<Self, FileError> {
         let paths: Vec<PathBuf> = vec![file.to_owned()];
-        Ok(Self(Arc::new(Followed::open(paths, of_files)?)))
+        Ok(Self(Arc::new(Followed::open(paths, parse_client_config)?)))
     }
 
     /// Follows the file for ever.
-    pub async fn follow(self) {
-        self.0.follow(tell("authorities")).await;
+    pub async fn watch_file(self) {
+        self.0.follow(reload_logger("authorities")).await;
     }
 
     /// The configuration for a new connection.
@@ -40,7 +40,7 @@ impl Authorities {
     }
 }
 
-fn of_files(contents: &[Content]) -> Result<ClientConfig, FileError> {
+fn parse_client_config(contents: &[Content]) -> Result<ClientConfig, FileError> {
     let [Content { path, bytes }] = contents else { unreachable!("authorities have one file") };
     let certificates: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(bytes).collect();
     let certificates =

@@ -4,18 +4,18 @@ use std::collections::HashMap;
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use super::rate::Who;
+use super::rate::ClientId;
 
 /// Counts the connections of each address. It holds no more addresses than there are connections.
 #[derive(Debug)]
 pub(super) struct ClientLimit {
     each_max: u32,
-    taken: Mutex<HashMap<Who<'static>, u32>>,
+    taken: Mutex<HashMap<ClientId<'static>, u32>>,
 }
 
 /// Counts one connection until dropped.
 #[derive(Debug)]
-pub(crate) struct ClientPermit(Option<(Arc<ClientLimit>, Who<'static>)>);
+pub(crate) struct ClientPermit(Option<(Arc<ClientLimit>, ClientId<'static>)>);
 
 impl ClientLimit {
     pub(super) fn new(each_max: u32) -> Arc<Self> {
@@ -23,9 +23,9 @@ impl ClientLimit {
     }
 
     /// Counts one more connection of this address; `None` if it has reached the limit.
-    pub(super) fn take(self: &Arc<Self>, address: IpAddr) -> Option<ClientPermit> {
-        let who = Who::at(address);
-        let mut taken = self.taken();
+    pub(super) fn try_acquire(self: &Arc<Self>, address: IpAddr) -> Option<ClientPermit> {
+        let who = ClientId::from_ip(address);
+        let mut taken = self.lock_counts();
         let own = taken.entry(who).or_default();
         // The first connection is always accepted, so a refusal leaves no empty entry.
         if *own >= self.each_max.max(1) {
@@ -35,7 +35,7 @@ impl ClientLimit {
         Some(ClientPermit(Some((Arc::clone(self), who))))
     }
 
-    fn taken(&self) -> MutexGuard<'_, HashMap<Who<'static>, u32>> {
+    fn lock_counts(&self) -> MutexGuard<'_, HashMap<ClientId<'static>, u32>> {
         // No code panics between two related changes.
         self.taken.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -51,7 +51,7 @@ impl ClientPermit {
 impl Drop for ClientPermit {
     fn drop(&mut self) {
         let Some((client_limit, who)) = self.0.take() else { return };
-        let mut taken = client_limit.taken();
+        let mut taken = client_limit.lock_counts();
         if let Some(own) = taken.get_mut(&who) {
             *own -= 1;
             if *own == 0 {
@@ -66,15 +66,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_address_has_its_places_and_gives_them_back() {
+    fn permits_are_per_address_and_released_on_drop() {
         let client_limit = ClientLimit::new(2);
-        let take = |address: &str| client_limit.take(address.parse().unwrap());
+        let take = |address: &str| client_limit.try_acquire(address.parse().unwrap());
         let own = [take("10.0.0.1"), take("::ffff:10.0.0.1")];
         assert!(own.iter().all(Option::is_some));
         assert!(take("10.0.0.1").is_none());
         assert!(take("10.0.0.2").is_some());
         drop(own);
         assert!(take("10.0.0.1").is_some());
-        assert!(client_limit.taken().is_empty(), "nobody who has gone is remembered");
+        assert!(client_limit.lock_counts().is_empty(), "nobody who has gone is remembered");
     }
 }

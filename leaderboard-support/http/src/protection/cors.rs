@@ -79,34 +79,34 @@ impl Cors {
         (!origins.is_empty()).then(|| Self(origins.to_vec()))
     }
 
-    fn is_for_all(&self) -> bool {
+    fn allows_any_origin(&self) -> bool {
         self.0.iter().any(|Origin(origin)| *origin == ANY)
     }
 
     /// Checks the origin of the page that has sent this request.
-    pub(super) fn visit<B>(&self, request: &Request<B>) -> Visit {
+    pub(super) fn context_for<B>(&self, request: &Request<B>) -> CorsContext {
         let headers = request.headers();
         let origin = headers.get(ORIGIN);
         let allowed = match origin {
-            Some(_) if self.is_for_all() => Some(ANY),
+            Some(_) if self.allows_any_origin() => Some(ANY),
             Some(origin) => self.0.iter().find(|it| it.0 == origin).map(|it| it.0.clone()),
             None => None,
         };
         let asks = request.method() == Method::OPTIONS
             && origin.is_some()
             && headers.contains_key(ACCESS_CONTROL_REQUEST_METHOD);
-        let (depends, is_ping) = (!self.is_for_all(), is_ping(request));
-        Visit { is_configured: true, depends, allowed, asks, is_ping }
+        let (depends, is_ping) = (!self.allows_any_origin(), is_options_asterisk(request));
+        CorsContext { is_configured: true, depends, allowed, asks, is_ping }
     }
 }
 
-fn is_ping<B>(request: &Request<B>) -> bool {
+fn is_options_asterisk<B>(request: &Request<B>) -> bool {
     request.method() == Method::OPTIONS && request.uri().path() == "*"
 }
 
 /// The CORS permissions of the page that has sent a request.
 #[derive(Debug, Default)]
-pub struct Visit {
+pub struct CorsContext {
     is_configured: bool,
     /// The answer would be different for another site.
     depends: bool,
@@ -117,27 +117,27 @@ pub struct Visit {
     is_ping: bool,
 }
 
-/// The response to a CORS preflight, without the headers that [`Visit::mark`] adds.
-pub fn preflight_answer<B: From<Bytes>>() -> Response<B> {
+/// The response to a CORS preflight, without the headers that [`CorsContext::set_headers`] adds.
+pub fn preflight_response<B: From<Bytes>>() -> Response<B> {
     let mut response = Response::new(B::from(Bytes::new()));
     *response.status_mut() = StatusCode::NO_CONTENT;
     response
 }
 
-impl Visit {
+impl CorsContext {
     /// The visit, where no site has permissions.
     pub(super) fn without_cors<B>(request: &Request<B>) -> Self {
-        Self { is_ping: is_ping(request), ..Self::default() }
+        Self { is_ping: is_options_asterisk(request), ..Self::default() }
     }
 
     /// Whether this is a preflight request, or `OPTIONS *`: it needs only an empty response, after
-    /// [`Self::mark`].
-    pub fn only_asks(&self) -> bool {
+    /// [`Self::set_headers`].
+    pub fn is_preflight(&self) -> bool {
         self.asks || self.is_ping
     }
 
     /// Sets the headers that allow the page to read this response, if it may.
-    pub fn mark(self, headers: &mut HeaderMap) {
+    pub fn set_headers(self, headers: &mut HeaderMap) {
         if !self.is_configured {
             return;
         }
@@ -163,7 +163,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_origin_is_taken_as_browsers_say_it() {
+    fn origin_is_normalized_to_browser_form() {
         for (given, said) in [
             ("*", "*"),
             ("https://game.example", "https://game.example"),
@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn only_pages_that_are_named_may_read_the_answer() {
+    fn cors_allows_only_configured_origins() {
         let cors = |origins: &[&str]| {
             Cors::new(&origins.iter().map(|it| it.parse().unwrap()).collect::<Vec<_>>())
         };
@@ -192,7 +192,7 @@ mod tests {
             let request = Request::get("/").header(ORIGIN, origin).body(()).unwrap();
             let mut headers = HeaderMap::new();
             headers.insert(ACCESS_CONTROL_ALLOW_ORIGIN, HeaderValue::from_static("a node's"));
-            cors.unwrap().visit(&request).mark(&mut headers);
+            cors.unwrap().context_for(&request).set_headers(&mut headers);
             let text = |value: &HeaderValue| value.to_str().unwrap().to_owned();
             (headers.get(ACCESS_CONTROL_ALLOW_ORIGIN).map(text), headers.contains_key(VARY))
         };

@@ -21,7 +21,7 @@ pub fn check_origin(
         (Some((_, origin)), Some(host))
             if origin.as_bytes().eq_ignore_ascii_case(host.as_bytes()) =>
         {
-            if !is_open || cannot_be_lent(origin) {
+            if !is_open || is_safe_from_dns_rebinding(origin) {
                 return Ok(());
             }
             Err("Without API keys, you can administer the cluster only from a page at localhost \
@@ -32,7 +32,7 @@ pub fn check_origin(
 }
 
 /// Whether this is `localhost` or an IP address, which nobody can point elsewhere.
-fn cannot_be_lent(host: &str) -> bool {
+fn is_safe_from_dns_rebinding(host: &str) -> bool {
     let name = host.rsplit_once(':').filter(|(_, port)| port.bytes().all(|it| it.is_ascii_digit()));
     let name = name.map_or(host, |(name, _)| name);
     let address = name.trim_start_matches('[').trim_end_matches(']');

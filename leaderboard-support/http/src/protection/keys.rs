@@ -58,7 +58,7 @@ pub(super) struct KeyRing(Vec<Key>);
 
 impl KeyRing {
     /// Parses the key file.
-    pub(super) fn of_files(contents: &[Content]) -> Result<Self, FileError> {
+    pub(super) fn from_files(contents: &[Content]) -> Result<Self, FileError> {
         let [Content { path, bytes }] = contents else { unreachable!("keys have one file") };
         let ring = Self::parse(bytes).map_err(|why| FileError::new(path, why))?;
         if ring.0.is_empty() {
@@ -91,10 +91,11 @@ impl KeyRing {
 
     /// Finds the entry of this key. The time that this takes reveals nothing about the hashes.
     pub(super) fn find(&self, secret: &[u8]) -> Option<&Key> {
-        let hash = hash_of(secret);
-        self.0
-            .iter()
-            .fold(None, |found, key| if same(&key.hash, &hash) { Some(key) } else { found })
+        let hash = hash_secret(secret);
+        self.0.iter().fold(
+            None,
+            |found, key| if constant_time_eq(&key.hash, &hash) { Some(key) } else { found },
+        )
     }
 }
 
@@ -106,34 +107,34 @@ impl Key {
         else {
             return Err("a key is NAME SCOPE sha256:HASH, as `leaderboard key new` prints it");
         };
-        let name = name_of(name)?.to_owned();
+        let name = validate_name(name)?.to_owned();
         let scope = Scope::from_str(scope, false);
         let scope = scope.map_err(|_| "a scope is read, submit or admin")?;
-        let hash = hash.strip_prefix(HASH_PREFIX).and_then(unhex);
+        let hash = hash.strip_prefix(HASH_PREFIX).and_then(parse_hex_hash);
         let hash = hash.ok_or("a hash is `sha256:` and 64 hexadecimal digits")?;
         Ok(Self { name, scope, hash })
     }
 }
 
 /// The line of the file for this key.
-pub(super) fn line_of(name: &str, scope: Scope, secret: &str) -> String {
-    format!("{name} {scope} {HASH_PREFIX}{}", hex(&hash_of(secret.as_bytes())))
+pub(super) fn format_key_line(name: &str, scope: Scope, secret: &str) -> String {
+    format!("{name} {scope} {HASH_PREFIX}{}", hex(&hash_secret(secret.as_bytes())))
 }
 
 /// Checks a key's name, which must be fit for a file and for a log.
-pub(super) fn name_of(text: &str) -> Result<&str, &'static str> {
+pub(super) fn validate_name(text: &str) -> Result<&str, &'static str> {
     let fits = |byte: u8| byte.is_ascii_alphanumeric() || b"-._".contains(&byte);
     let is_name = (1..=NAME_BYTES_MAX).contains(&text.len()) && text.bytes().all(fits);
     if is_name { Ok(text) } else { Err("a name is 1 to 64 letters, digits or -._") }
 }
 
-fn hash_of(secret: &[u8]) -> Hash {
+fn hash_secret(secret: &[u8]) -> Hash {
     let hash = digest(&SHA256, secret);
     hash.as_ref().try_into().expect("SHA-256 has 32 bytes")
 }
 
 /// Compares all bytes, wherever the first difference is.
-fn same(one: &Hash, other: &Hash) -> bool {
+fn constant_time_eq(one: &Hash, other: &Hash) -> bool {
     let difference = one.iter().zip(other).fold(0, |all, (a, b)| black_box(all | (a ^ b)));
     difference == 0
 }
@@ -142,7 +143,7 @@ pub(super) fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-fn unhex(text: &str) -> Option<Hash> {
+fn parse_hex_hash(text: &str) -> Option<Hash> {
     if text.len() != 64 || !text.bytes().all(|byte| byte.is_ascii_hexdigit()) {
         return None;
     }
@@ -154,7 +155,7 @@ fn unhex(text: &str) -> Option<Hash> {
 }
 
 /// The header `Authorization` for this key, which is not printed.
-pub fn bearer(key: &str) -> Result<HeaderValue, &'static str> {
+pub fn bearer_header(key: &str) -> Result<HeaderValue, &'static str> {
     let is_plain = !key.is_empty() && key.bytes().all(|byte| byte.is_ascii_graphic());
     let header = HeaderValue::try_from(format!("Bearer {key}")).ok().filter(|_| is_plain);
     let mut header = header
@@ -168,11 +169,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_key_is_found_by_itself_and_by_nothing_else() {
+    fn key_lookup_matches_exact_secret_only() {
         // `printf secret | sha256sum`
         let file = "# the game\n\n  game submit \
                     sha256:2bb80d537b1da3e38bd30361aa855686bde0eacd7162fef6a25fe97bf527a25b\n";
-        let second = line_of("ops", Scope::Admin, "other");
+        let second = format_key_line("ops", Scope::Admin, "other");
         let ring = KeyRing::parse(format!("{file}{second}").as_bytes()).unwrap();
         let found = |secret: &str| ring.find(secret.as_bytes()).map(|key| (&*key.name, key.scope));
         assert_eq!(found("secret"), Some(("game", Scope::Submit)));
@@ -184,11 +185,11 @@ mod tests {
     }
 
     #[test]
-    fn a_file_with_a_mistake_is_refused_as_a_whole_and_says_where() {
-        let good = line_of("a", Scope::Read, "1");
+    fn invalid_key_file_is_rejected_with_line_number() {
+        let good = format_key_line("a", Scope::Read, "1");
         for (bad, why) in [
-            (line_of("a", Scope::Read, "2"), "twice"),
-            (line_of("b", Scope::Read, "1"), "twice"),
+            (format_key_line("a", Scope::Read, "2"), "twice"),
+            (format_key_line("b", Scope::Read, "1"), "twice"),
             (good.replace("read", "write"), "a scope is"),
             (good.replace("sha256:", ""), "a hash is"),
             (format!("{good}0"), "a hash is"),
@@ -200,7 +201,8 @@ mod tests {
             assert!(refused.starts_with("line 2: ") && refused.contains(why), "{bad}: {refused}");
         }
         assert!(KeyRing::parse(b"\xff").is_err());
-        let many = (0..=KEYS_MAX).map(|n| line_of(&n.to_string(), Scope::Read, &n.to_string()));
+        let many =
+            (0..=KEYS_MAX).map(|n| format_key_line(&n.to_string(), Scope::Read, &n.to_string()));
         assert!(KeyRing::parse(many.collect::<Vec<_>>().join("\n").as_bytes()).is_err());
     }
 }

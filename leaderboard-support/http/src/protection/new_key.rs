@@ -2,7 +2,7 @@
 
 use clap::{Args, Subcommand};
 
-use super::keys::{Scope, hex, line_of, name_of};
+use super::keys::{Scope, format_key_line, hex, validate_name};
 
 /// Options of `leaderboard key`.
 #[derive(Clone, Debug, Args)]
@@ -17,7 +17,7 @@ enum KeyCommand {
     #[command(after_help = NEW_HELP)]
     New {
         /// Name of the key in the file: letters, digits and -._
-        #[arg(long, value_name = "NAME", value_parser = name)]
+        #[arg(long, value_name = "NAME", value_parser = parse_name)]
         name: String,
         /// What the key allows
         #[arg(long, value_name = "SCOPE")]
@@ -42,10 +42,10 @@ pub fn run(args: &KeyArgs) -> Result<(String, String), String> {
     let mut bits = [0; 32];
     getrandom::fill(&mut bits).map_err(|why| format!("the system has no random bits: {why}"))?;
     let secret = format!("{PREFIX}{}", hex(&bits));
-    let line = line_of(name, *scope, &secret);
+    let line = format_key_line(name, *scope, &secret);
     Ok((format!("The key, which is shown only this once:\n{secret}\n"), format!("{line}\n")))
 }
 
-fn name(text: &str) -> Result<String, String> {
-    name_of(text).map(str::to_owned).map_err(str::to_owned)
+fn parse_name(text: &str) -> Result<String, String> {
+    validate_name(text).map(str::to_owned).map_err(str::to_owned)
 }

@@ -33,19 +33,19 @@ impl FromStr for Network {
         let (before, own) = if address.is_ipv4() { (96, 32) } else { (0, 128) };
         let length = length.map_or(Some(own), |length| length.parse().ok());
         let length = length.filter(|length| *length <= own).ok_or(NetworkError)?;
-        Ok(Self { bits: bits(address), length: before + length })
+        Ok(Self { bits: to_ipv6_bits(address), length: before + length })
     }
 }
 
 impl Network {
     fn contains(self, address: IpAddr) -> bool {
         // After a shift by all 128 bits, nothing is left to differ.
-        let difference = (self.bits ^ bits(address)).checked_shr(128 - self.length);
+        let difference = (self.bits ^ to_ipv6_bits(address)).checked_shr(128 - self.length);
         difference.unwrap_or(0) == 0
     }
 }
 
-fn bits(address: IpAddr) -> u128 {
+fn to_ipv6_bits(address: IpAddr) -> u128 {
     match address {
         IpAddr::V4(address) => address.to_ipv6_mapped().to_bits(),
         IpAddr::V6(address) => address.to_bits(),
@@ -61,22 +61,22 @@ impl Proxies {
         Self(networks)
     }
 
-    pub fn are_trusted_at(&self, address: IpAddr) -> bool {
+    pub fn is_trusted(&self, address: IpAddr) -> bool {
         self.0.iter().any(|network| network.contains(address))
     }
 
     /// The client that has sent this request, which has arrived from `peer`: the last address in
     /// `X-Forwarded-For` that is not a trusted proxy. Addresses before it are not reliable, because
     /// the client may have made them up. `None` if a proxy sends a request of its own.
-    pub fn client(&self, peer: IpAddr, headers: &HeaderMap) -> Option<IpAddr> {
-        if !self.are_trusted_at(peer) {
+    pub fn client_ip(&self, peer: IpAddr, headers: &HeaderMap) -> Option<IpAddr> {
+        if !self.is_trusted(peer) {
             return Some(peer);
         }
         let named = headers.get_all(FORWARDED_FOR).iter().rev();
         let named = named.flat_map(|list| list.as_bytes().rsplit(|byte| *byte == b','));
         for name in named {
-            match address_in(name) {
-                Some(address) if self.are_trusted_at(address) => {}
+            match parse_forwarded_ip(name) {
+                Some(address) if self.is_trusted(address) => {}
                 Some(address) => return Some(address),
                 // The proxy hides the client's address.
                 None => return Some(peer),
@@ -87,7 +87,7 @@ impl Proxies {
 }
 
 /// Parses an address, with the port that some proxies add, or without it.
-fn address_in(name: &[u8]) -> Option<IpAddr> {
+fn parse_forwarded_ip(name: &[u8]) -> Option<IpAddr> {
     let name = str::from_utf8(name).ok()?.trim();
     let with_port = || name.parse().ok().map(|address: std::net::SocketAddr| address.ip());
     name.parse().ok().or_else(with_port)
@@ -98,7 +98,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_network_has_the_addresses_that_begin_like_it() {
+    fn network_contains_addresses_with_its_prefix() {
         for (network, inside, outside) in [
             ("10.0.0.7", "10.0.0.7", "10.0.0.6"),
             ("10.0.0.0/8", "10.255.0.1", "11.0.0.1"),
@@ -119,14 +119,14 @@ mod tests {
     }
 
     #[test]
-    fn only_what_trusted_proxies_have_added_is_believed() {
+    fn forwarded_for_is_honored_only_from_trusted_proxies() {
         let proxies = Proxies(vec!["10.0.0.0/8".parse().unwrap()]);
         let client = |peer: &str, lists: &[&str]| {
             let mut headers = HeaderMap::new();
             for list in lists {
                 headers.append(FORWARDED_FOR, list.parse().unwrap());
             }
-            proxies.client(peer.parse().unwrap(), &headers).map(|client| client.to_string())
+            proxies.client_ip(peer.parse().unwrap(), &headers).map(|client| client.to_string())
         };
         for (peer, lists, named) in [
             ("1.1.1.1", &["2.2.2.2"][..], Some("1.1.1.1")),

@@ -61,15 +61,15 @@ impl RateLimit {
 
 /// The client that is counted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(super) enum Who<'a> {
+pub(super) enum ClientId<'a> {
     /// The name of a key.
     Key(&'a str),
     /// An address without a key. An IPv6 address stands for its whole /64 network.
     Address(IpAddr),
 }
 
-impl Who<'_> {
-    pub(super) fn at(address: IpAddr) -> Self {
+impl ClientId<'_> {
+    pub(super) fn from_ip(address: IpAddr) -> Self {
         Self::Address(match address.to_canonical() {
             IpAddr::V6(address) => IpAddr::V6((address.to_bits() >> 64 << 64).into()),
             v4 => v4,
@@ -84,7 +84,7 @@ impl Who<'_> {
 /// pass would be paid off at the limit's rate. A request is refused if both places of its client
 /// are too far ahead. So a client gets no more than its own limit, except in races between threads,
 /// and less only if others use both places.
-pub(super) struct Limiter {
+pub(super) struct RateLimiter {
     /// In nanoseconds, like all times here: they count from `start`.
     interval: u64,
     ahead_max: u64,
@@ -93,15 +93,15 @@ pub(super) struct Limiter {
     places: Box<[AtomicU64]>,
 }
 
-impl fmt::Debug for Limiter {
+impl fmt::Debug for RateLimiter {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Limiter").field("interval", &self.interval).finish_non_exhaustive()
     }
 }
 
-impl Limiter {
+impl RateLimiter {
     pub(super) fn new(limit: RateLimit) -> Self {
-        let interval = nanoseconds(limit.interval).max(1);
+        let interval = saturating_nanos(limit.interval).max(1);
         Self {
             interval,
             ahead_max: interval.saturating_mul(u64::from(limit.burst.max(1)) - 1),
@@ -115,11 +115,11 @@ impl Limiter {
     ///
     /// # Errors
     /// The time until the next request is allowed.
-    pub(super) fn take(&self, who: Who<'_>) -> Result<(), Duration> {
-        self.take_at(who, nanoseconds(self.start.elapsed()))
+    pub(super) fn try_acquire(&self, who: ClientId<'_>) -> Result<(), Duration> {
+        self.try_acquire_at(who, saturating_nanos(self.start.elapsed()))
     }
 
-    fn take_at(&self, who: Who<'_>, now: u64) -> Result<(), Duration> {
+    fn try_acquire_at(&self, who: ClientId<'_>, now: u64) -> Result<(), Duration> {
         let own = self.hashers.each_ref().map(|hasher| {
             let hash = hasher.hash_one(who) % PLACES as u64;
             &self.places[usize::try_from(hash).expect("smaller than a length")]
@@ -143,7 +143,7 @@ impl Limiter {
 }
 
 /// Enough for 584 years.
-fn nanoseconds(duration: Duration) -> u64 {
+fn saturating_nanos(duration: Duration) -> u64 {
     u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX)
 }
 
@@ -153,46 +153,58 @@ mod tests {
 
     const SECOND: u64 = 1_000_000_000;
 
-    fn limiter(limit: &str) -> Limiter {
-        Limiter::new(limit.parse().unwrap())
+    fn limiter(limit: &str) -> RateLimiter {
+        RateLimiter::new(limit.parse().unwrap())
     }
 
     /// How many of `asked` requests pass at this time.
-    fn passed(limiter: &Limiter, who: Who<'_>, asked: usize, now: u64) -> usize {
-        (0..asked).filter(|_| limiter.take_at(who, now).is_ok()).count()
+    fn count_allowed(limiter: &RateLimiter, who: ClientId<'_>, asked: usize, now: u64) -> usize {
+        (0..asked).filter(|_| limiter.try_acquire_at(who, now).is_ok()).count()
     }
 
     #[test]
-    fn a_client_gets_his_burst_and_then_his_pace() {
+    fn limiter_allows_burst_then_steady_rate() {
         for (limit, burst, pace) in [("10/s", 10, 10), ("600/m", 600, 10)] {
             let limiter = limiter(limit);
-            let one = Who::Key("one");
-            assert_eq!(passed(&limiter, one, 1000, 0), burst, "{limit}");
-            assert_eq!(passed(&limiter, one, 1000, SECOND), pace, "{limit}");
-            assert_eq!(passed(&limiter, one, 1000, SECOND + SECOND / 2), pace / 2, "{limit}");
-            assert_eq!(passed(&limiter, one, 1000, 1000 * SECOND), burst, "no more after a rest");
-            assert_eq!(passed(&limiter, Who::Key("other"), 1000, 0), burst, "{limit}");
+            let one = ClientId::Key("one");
+            assert_eq!(count_allowed(&limiter, one, 1000, 0), burst, "{limit}");
+            assert_eq!(count_allowed(&limiter, one, 1000, SECOND), pace, "{limit}");
+            assert_eq!(
+                count_allowed(&limiter, one, 1000, SECOND + SECOND / 2),
+                pace / 2,
+                "{limit}"
+            );
+            assert_eq!(
+                count_allowed(&limiter, one, 1000, 1000 * SECOND),
+                burst,
+                "no more after a rest"
+            );
+            assert_eq!(count_allowed(&limiter, ClientId::Key("other"), 1000, 0), burst, "{limit}");
         }
-        let few_at_once = Limiter::new("10/s".parse::<RateLimit>().unwrap().with_burst(2));
-        assert_eq!(passed(&few_at_once, Who::Key("one"), 100, 0), 2);
-        assert_eq!(few_at_once.take_at(Who::Key("one"), 0), Err(Duration::from_millis(100)));
-        assert_eq!(passed(&few_at_once, Who::Key("one"), 100, SECOND / 10), 1);
+        let few_at_once = RateLimiter::new("10/s".parse::<RateLimit>().unwrap().with_burst(2));
+        assert_eq!(count_allowed(&few_at_once, ClientId::Key("one"), 100, 0), 2);
+        assert_eq!(
+            few_at_once.try_acquire_at(ClientId::Key("one"), 0),
+            Err(Duration::from_millis(100))
+        );
+        assert_eq!(count_allowed(&few_at_once, ClientId::Key("one"), 100, SECOND / 10), 1);
     }
 
     #[test]
-    fn those_who_flood_hardly_harm_the_others() {
+    fn flooding_clients_rarely_throttle_others() {
         let limiter = limiter("5/s");
-        let address = |n: u32| Who::at(IpAddr::from((0x0a00_0000 + n).to_be_bytes()));
+        let address = |n: u32| ClientId::from_ip(IpAddr::from((0x0a00_0000 + n).to_be_bytes()));
         for flood in 0..5000 {
-            assert!(passed(&limiter, address(flood), 20, 0) <= 5);
+            assert!(count_allowed(&limiter, address(flood), 20, 0) <= 5);
         }
-        let unharmed = (5000..6000).filter(|n| passed(&limiter, address(*n), 5, 0) == 5).count();
+        let unharmed =
+            (5000..6000).filter(|n| count_allowed(&limiter, address(*n), 5, 0) == 5).count();
         assert!(unharmed > 900, "{unharmed} of 1000");
     }
 
     #[test]
-    fn an_address_is_counted_with_those_that_its_owner_has_too() {
-        let who = |text: &str| Who::at(text.parse().unwrap());
+    fn ipv6_clients_are_grouped_by_64_bit_prefix() {
+        let who = |text: &str| ClientId::from_ip(text.parse().unwrap());
         assert_eq!(who("2001:db8::1"), who("2001:db8::ffff:1"));
         assert_ne!(who("2001:db8::1"), who("2001:db8:0:1::1"));
         assert_eq!(who("::ffff:10.0.0.1"), who("10.0.0.1"));
@@ -200,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn a_limit_has_a_number_and_a_time() {
+    fn malformed_rate_limit_is_rejected() {
         for text in ["", "10", "0/s", "/s", "10/h", "+1/s", "1.5/s", "1000001/s", "10/s/s"] {
             assert!(text.parse::<RateLimit>().is_err(), "{text}");
         }

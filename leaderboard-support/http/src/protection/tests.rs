@@ -2,37 +2,38 @@
 
 use http::header::WWW_AUTHENTICATE;
 
-use super::keys::line_of;
+use super::keys::format_key_line;
 use super::*;
 use crate::headers::FORWARDED_FOR;
 
 const CLIENT: IpAddr = IpAddr::V4(std::net::Ipv4Addr::LOCALHOST);
 
-fn at(address: &str, access: Access) -> Result<Guard, ProtectionError> {
+fn open_guard(address: &str, access: Access) -> Result<Guard, ProtectionError> {
     let protection = Protection { access, ..Protection::default() };
     Guard::open(&protection, address.parse().unwrap())
 }
 
 #[tokio::test]
-async fn others_are_only_let_in_with_keys_or_if_that_is_asked_for() {
+async fn non_loopback_listen_requires_keys_or_opt_out() {
     for near in ["127.0.0.1:1", "[::1]:1", "[::ffff:127.0.0.1]:1"] {
-        assert!(at(near, Access::OpenOnLoopback).unwrap().is_open());
+        assert!(open_guard(near, Access::OpenOnLoopback).unwrap().is_unrestricted());
     }
     for far in ["10.0.0.1:1", "0.0.0.0:1", "[::]:1"] {
-        let why = at(far, Access::OpenOnLoopback).unwrap_err().to_string();
+        let why = open_guard(far, Access::OpenOnLoopback).unwrap_err().to_string();
         assert!(why.contains(far) && why.contains("--no-api-keys"), "{why}");
-        assert!(at(far, Access::Open).unwrap().is_open());
-        assert!(at(far, Access::Keys("/no/such/file".into())).is_err());
+        assert!(open_guard(far, Access::Open).unwrap().is_unrestricted());
+        assert!(open_guard(far, Access::Keys("/no/such/file".into())).is_err());
     }
 }
 
 #[tokio::test]
-async fn a_request_is_let_in_with_one_good_key() {
+async fn admission_requires_one_valid_key_with_scope() {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("keys");
-    let lines = [line_of("r", Scope::Read, "look"), line_of("s", Scope::Submit, "play")];
+    let lines =
+        [format_key_line("r", Scope::Read, "look"), format_key_line("s", Scope::Submit, "play")];
     std::fs::write(&file, lines.join("\n")).unwrap();
-    let guard = at("0.0.0.0:1", Access::Keys(file)).unwrap();
+    let guard = open_guard("0.0.0.0:1", Access::Keys(file)).unwrap();
     let asked = |scope, keys: &[&str]| {
         let mut headers = HeaderMap::new();
         for key in keys {
@@ -46,24 +47,25 @@ async fn a_request_is_let_in_with_one_good_key() {
     }
     assert_eq!(asked(look, &["Bearer look"]), Ok(()));
     assert_eq!(asked(None, &["nonsense"]), Ok(()));
-    assert_eq!(asked(votes, &[]), Err(Denied::NoKey));
+    assert_eq!(asked(votes, &[]), Err(Denial::NoKey));
     for bad in [&["Bearer"][..], &["Bearer "], &["Basic play"], &["play"], &["Bearer no"]] {
-        assert_eq!(asked(look, bad), Err(Denied::UnknownKey), "{bad:?}");
+        assert_eq!(asked(look, bad), Err(Denial::UnknownKey), "{bad:?}");
     }
     let twice = &["Bearer play", "Bearer play"];
-    assert_eq!(asked(look, twice), Err(Denied::UnknownKey));
+    assert_eq!(asked(look, twice), Err(Denial::UnknownKey));
     let denied = asked(votes, &["Bearer look"]).unwrap_err();
-    assert_eq!(denied, Denied::NeedsScope(Scope::Submit));
+    assert_eq!(denied, Denial::NeedsScope(Scope::Submit));
     let (name, value) = denied.header();
     assert_eq!(name, WWW_AUTHENTICATE);
     assert!(value.to_str().unwrap().contains(r#"scope="submit""#));
 }
 
 #[tokio::test]
-async fn each_key_has_its_limit_and_each_address_without_one() {
+async fn rate_limit_is_per_key_or_else_per_address() {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("keys");
-    let lines = [line_of("r", Scope::Read, "look"), line_of("s", Scope::Submit, "play")];
+    let lines =
+        [format_key_line("r", Scope::Read, "look"), format_key_line("s", Scope::Submit, "play")];
     std::fs::write(&file, lines.join("\n")).unwrap();
     let mut protection = Protection { access: Access::Keys(file), ..Protection::default() };
     protection.rate_limit = Some("2/m".parse().unwrap());
@@ -78,7 +80,7 @@ async fn each_key_has_its_limit_and_each_address_without_one() {
         }
         guard.admit(peer.into(), &headers, Some(Scope::Read))
     };
-    let too_many = |answer| matches!(answer, Err(Denied::TooMany(1..=30)));
+    let too_many = |answer| matches!(answer, Err(Denial::RateLimited(1..=30)));
     let (one, other, proxy) = ([1, 1, 1, 1], [2, 2, 2, 2], [10, 0, 0, 1]);
     // A key is the same client from every address.
     assert_eq!(ask(one, "", "Bearer look"), Ok(()));
@@ -86,14 +88,14 @@ async fn each_key_has_its_limit_and_each_address_without_one() {
     assert!(too_many(ask(proxy, "", "Bearer look")));
     assert_eq!(ask(one, "", "Bearer play"), Ok(()));
     // Unknown keys do not make a new client, and neither does the header of an untrusted one.
-    assert_eq!(ask(one, "3.3.3.3", "Bearer a"), Err(Denied::UnknownKey));
-    assert_eq!(ask(one, "4.4.4.4", "Bearer b"), Err(Denied::UnknownKey));
+    assert_eq!(ask(one, "3.3.3.3", "Bearer a"), Err(Denial::UnknownKey));
+    assert_eq!(ask(one, "4.4.4.4", "Bearer b"), Err(Denial::UnknownKey));
     assert!(too_many(ask(one, "5.5.5.5", "Bearer c")));
     // The header of a trusted proxy does.
     for client in ["3.3.3.3", "4.4.4.4", "3.3.3.3", "4.4.4.4"] {
-        assert_eq!(ask(proxy, client, ""), Err(Denied::NoKey), "{client}");
+        assert_eq!(ask(proxy, client, ""), Err(Denial::NoKey), "{client}");
     }
     assert!(too_many(ask(proxy, "3.3.3.3", "")));
     // The proxy sends requests of its own, such as probes.
-    assert!((0..9).all(|_| ask(proxy, "", "") == Err(Denied::NoKey)));
+    assert!((0..9).all(|_| ask(proxy, "", "") == Err(Denial::NoKey)));
 }

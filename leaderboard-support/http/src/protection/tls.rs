@@ -68,7 +68,7 @@ impl Tls {
     /// Reads the files.
     pub(super) fn open(files: &CertificateFiles) -> Result<Self, FileError> {
         let paths = vec![files.certificate.clone(), files.key.clone()];
-        Ok(Self(Arc::new(Followed::open(paths, of_files)?)))
+        Ok(Self(Arc::new(Followed::open(paths, parse_certificate)?)))
     }
 
     pub(super) fn files(&self) -> Arc<Followed<ServerCertificate>> {
@@ -76,7 +76,7 @@ impl Tls {
     }
 
     /// Keeps reporting when the certificate expires.
-    pub(super) fn remind(&self) -> impl Future<Output = ()> + Send + 'static {
+    pub(super) fn expiry_warning_loop(&self) -> impl Future<Output = ()> + Send + 'static {
         metrics::describe_gauge!(
             "http_certificate_expires_timestamp_seconds",
             "When the certificate for clients expires, in seconds since 1970; only there with TLS"
@@ -87,7 +87,7 @@ impl Tls {
                 let identity = Arc::clone(&identities.borrow_and_update());
                 metrics::gauge!("http_certificate_expires_timestamp_seconds")
                     .set(identity.validity.map_or(f64::NAN, |validity| validity.until as f64));
-                identity.remind();
+                identity.warn_if_expiring();
                 // Waits for new files, or for the next reminder.
                 if let Ok(Err(_)) = timeout(REMIND_INTERVAL, identities.changed()).await {
                     return;
@@ -98,9 +98,9 @@ impl Tls {
 
     /// Accepts a connection, after checking that the client uses TLS.
     async fn accept(&self, stream: net::Stream) -> io::Result<Stream> {
-        let (first, stream) = peek(stream).await?;
+        let (first, stream) = peek_first_byte(stream).await?;
         if first.is_some_and(|first| first != HANDSHAKE) {
-            refuse(stream).await?;
+            reject_plaintext(stream).await?;
             return Err(io::Error::other("it is plaintext, and this port requires TLS"));
         }
         let accepted =
@@ -111,7 +111,7 @@ impl Tls {
 
 /// Accepts a connection for HTTP. Returns `None` if TLS is configured and the client does not use
 /// it, is too slow, or the server stops.
-pub(super) async fn receive(
+pub(super) async fn accept_stream(
     tls: Option<&Tls>,
     stream: net::Stream,
     patience: Duration,
@@ -126,7 +126,7 @@ pub(super) async fn receive(
 }
 
 /// The first byte, if there is one, and the stream, which still begins with it.
-async fn peek(mut stream: net::Stream) -> io::Result<(Option<u8>, net::Stream)> {
+async fn peek_first_byte(mut stream: net::Stream) -> io::Result<(Option<u8>, net::Stream)> {
     let mut first = [0];
     if let Some(socket) = stream.as_tcp() {
         let count = socket.peek(&mut first).await?;
@@ -141,7 +141,7 @@ async fn peek(mut stream: net::Stream) -> io::Result<(Option<u8>, net::Stream)> 
 }
 
 /// Responds to a plaintext request with the reason for the refusal.
-async fn refuse(stream: net::Stream) -> io::Result<()> {
+async fn reject_plaintext(stream: net::Stream) -> io::Result<()> {
     let detail = "The request was not read: use https:// instead of http://.";
     let advice = (Outcome::NotApplied, Retry::Never);
     let problem: Vec<u8> = problem::response(Code::TlsRequired, detail, advice, None).into_body();
@@ -151,7 +151,7 @@ async fn refuse(stream: net::Stream) -> io::Result<()> {
         problem.len()
     );
     let exchange = Exchange::default();
-    exchange.head_was_refused();
+    exchange.mark_head_rejected();
     let mut stream = ClientStream::new(stream, 0, exchange);
     stream.write_all(&[head.into_bytes(), problem].concat()).await?;
     stream.shutdown().await
@@ -159,7 +159,7 @@ async fn refuse(stream: net::Stream) -> io::Result<()> {
 
 impl ServerCertificate {
     /// Logs a warning if the certificate expires soon, or has expired.
-    fn remind(&self) {
+    fn warn_if_expiring(&self) {
         let Some(validity) = self.validity else { return };
         let file = self.certificate.display();
         match validity.at(raft_env::wall_clock()) {
@@ -190,7 +190,7 @@ impl ServerCertificate {
 
 /// Reads the validity of a certificate from verification errors. Verification checks the time
 /// first, and its error contains the limit. So it is tried at the earliest and at the latest time.
-pub fn validity_of(certificate: &CertificateDer<'_>) -> Option<Validity> {
+pub fn read_validity(certificate: &CertificateDer<'_>) -> Option<Validity> {
     let certificate = EndEntityCert::try_from(certificate).ok()?;
     let limit = |seconds| {
         let time = UnixTime::since_unix_epoch(Duration::from_secs(seconds));
@@ -205,7 +205,7 @@ pub fn validity_of(certificate: &CertificateDer<'_>) -> Option<Validity> {
     Some(Validity { from: limit(0).unwrap_or(0), until: limit(u64::MAX)? })
 }
 
-fn of_files(contents: &[Content]) -> Result<ServerCertificate, FileError> {
+fn parse_certificate(contents: &[Content]) -> Result<ServerCertificate, FileError> {
     let [certificate, key] = contents else { unreachable!("a certificate and its key") };
     let chain: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&certificate.bytes).collect();
     let chain = chain
@@ -217,7 +217,7 @@ fn of_files(contents: &[Content]) -> Result<ServerCertificate, FileError> {
         FileError::new(&key.path, format_args!("it holds no private key in PEM: {why}"))
     })?;
     let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let validity = validity_of(&chain[0]);
+    let validity = read_validity(&chain[0]);
     let builder = ServerConfig::builder_with_provider(provider).with_protocol_versions(&[&TLS13]);
     let config = builder.and_then(|it| it.with_no_client_auth().with_single_cert(chain, secret));
     let mut config = config.map_err(|why| {
@@ -254,7 +254,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_certificate_says_how_long_it_is_valid() {
+    fn validity_period_is_read_from_certificate() {
         let dir = tempfile::tempdir().unwrap();
         let tls = Tls::open(&CertificateFiles::self_signed(dir.path())).unwrap();
         let Validity { from, until } = tls.0.current().validity.unwrap();

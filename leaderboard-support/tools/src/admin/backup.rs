@@ -15,10 +15,12 @@ use raft_grpc::{
 
 use crate::client::Client;
 use crate::client::args::EndpointArgs;
-use crate::client::download::{NewFile, PRIVATE, create, download, failure, pour};
+use crate::client::download::{
+    PRIVATE, PartialFile, create_replacing, download, download_to_stdout, file_failure,
+};
 use crate::client::request_error::RequestError;
 use crate::exit::{BAD_USAGE, DISK_FAILURE, FAILED, Failure, REFUSED_FOR_SAFETY};
-use crate::output::{console, progress as tell, progress, say};
+use crate::output::{console, print_line, print_progress as tell, progress};
 use crate::{exit, peers};
 
 mod missing_logs;
@@ -98,13 +100,13 @@ enum BackupCommand {
 #[derive(Clone, Debug, Args)]
 struct RestoreArgs {
     /// The new node's number in the cluster, from 1
-    #[arg(long, value_name = "ID", value_parser = peers::node_id)]
+    #[arg(long, value_name = "ID", value_parser = peers::parse_node_id)]
     id: NodeId,
     /// The new node's data directory, which must be empty or missing
     #[arg(long, value_name = "DIR")]
     data_dir: PathBuf,
     /// Raft addresses of all members of the new cluster, including this node
-    #[arg(long, value_name = "ID=HOST:PORT,…", value_delimiter = ',', required = true, value_parser = peers::member)]
+    #[arg(long, value_name = "ID=HOST:PORT,…", value_delimiter = ',', required = true, value_parser = peers::parse_member)]
     peers: Vec<(NodeId, String)>,
     /// Name of the new cluster; it must differ from the old one
     #[arg(long, value_name = "NAME")]
@@ -118,8 +120,8 @@ pub(crate) async fn backup(args: &BackupArgs) -> Result<(), Failure> {
                 let message = "with --data-dir, FILE must be a file".to_owned();
                 return Err(Failure { exit_code: BAD_USAGE, message });
             }
-            let new = NewFile::called(file)?;
-            let written = rescue(dir, &new.incomplete);
+            let new = PartialFile::for_path(file)?;
+            let written = save_from_data_dir(dir, &new.incomplete);
             new.finish(written, verify)
         }
         BackupCommand::Save { file, stale, data_dir: None, endpoints } => {
@@ -128,9 +130,9 @@ pub(crate) async fn backup(args: &BackupArgs) -> Result<(), Failure> {
                 let message = "a terminal can't show a backup: redirect the output".to_owned();
                 return Err(Failure { exit_code: BAD_USAGE, message });
             }
-            save(&client, file, *stale).await.map_err(|error| error.tell(client.guessing))
+            save(&client, file, *stale).await.map_err(|error| error.to_failure(client.guessing))
         }
-        BackupCommand::Verify { file } => verify(file).map(|about| say(&about)),
+        BackupCommand::Verify { file } => verify(file).map(|about| print_line(&about)),
         BackupCommand::Restore { file, node } => restore(file, node),
     }
 }
@@ -139,14 +141,14 @@ async fn save(client: &Client, file: &Path, stale: bool) -> Result<(), RequestEr
     let from = async |client: &Client, stale: bool| {
         let path = if stale { "/v1/backup?consistency=stale" } else { "/v1/backup" };
         if file == Path::new("-") {
-            pour(client, path, false).await
+            download_to_stdout(client, path, false).await
         } else {
             download(client, path, file, PRIVATE, verify).await
         }
     };
     match from(client, stale).await {
         Err(error @ (RequestError::Refused(_) | RequestError::NotSent(_))) if !stale => {
-            let Some((node, address)) = missing_logs::last_copy(client).await else {
+            let Some((node, address)) = missing_logs::find_backup_source(client).await else {
                 return Err(error);
             };
             tell(&format!(
@@ -171,14 +173,14 @@ fn verify(file: &Path) -> Result<String, Failure> {
             let bytes = file.metadata()?.len();
             (Box::new(file), Some(bytes))
         };
-        let bar = progress::of_bytes("reading", bytes);
+        let bar = progress::bytes_bar("reading", bytes);
         let mut from = BufReader::new(bar.wrap_read(file));
         if from.fill_buf()?.starts_with(GZIP) {
             return Err(io::Error::other("it is compressed: unpack it first, with gunzip"));
         }
         Ok((Head::read(&mut from)?, snapshot::check(&mut from)?))
     };
-    let (head, contents) = read().map_err(|error: io::Error| failure(file, &error))?;
+    let (head, contents) = read().map_err(|error: io::Error| file_failure(file, &error))?;
     let Contents { boards, scores, digest } = contents;
     Ok(format!(
         "whole; cluster {:?} as of entry {}, boards: {boards}, scores: {scores}, digest: {digest}",
@@ -187,10 +189,10 @@ fn verify(file: &Path) -> Result<String, Failure> {
 }
 
 /// Writes a backup of what a stopped node has on its disk.
-fn rescue(dir: &Path, to: &Path) -> Result<(), Failure> {
+fn save_from_data_dir(dir: &Path, to: &Path) -> Result<(), Failure> {
     let read = || {
         let inspector = Inspector::open(dir)?;
-        let bar = progress::of_bytes("reading", inspector.bytes().ok());
+        let bar = progress::bytes_bar("reading", inspector.bytes().ok());
         rescue_backup(inspector.watched_by(move |bytes| bar.inc(bytes)), Leaderboard::default())
     };
     let Backup { cluster, position, timestamp, state, lost, .. } = read().map_err(|error| {
@@ -205,12 +207,12 @@ fn rescue(dir: &Path, to: &Path) -> Result<(), Failure> {
         tell(&format!("its disk has lost entries, up to {lost}: another node may have them"));
     }
     let write = || {
-        let mut file = BufWriter::new(create(to, PRIVATE)?);
+        let mut file = BufWriter::new(create_replacing(to, PRIVATE)?);
         Head { cluster, position, taken: timestamp }.write(&mut file)?;
         state.write(&mut file)?;
         file.into_inner().map_err(io::IntoInnerError::into_error)?.sync_all()
     };
-    write().map_err(|error| failure(to, &error))
+    write().map_err(|error| file_failure(to, &error))
 }
 
 fn restore(file: &Path, args: &RestoreArgs) -> Result<(), Failure> {
@@ -220,7 +222,7 @@ fn restore(file: &Path, args: &RestoreArgs) -> Result<(), Failure> {
     }
     // Checks the whole file before anything is written.
     verify(file)?;
-    let failed = |error: io::Error| failure(file, &error);
+    let failed = |error: io::Error| file_failure(file, &error);
     let mut from = BufReader::new(File::open(file).map_err(failed)?);
     let head = Head::read(&mut from).map_err(failed)?;
     let usage = |message: String| Failure { exit_code: BAD_USAGE, message };
@@ -231,7 +233,7 @@ fn restore(file: &Path, args: &RestoreArgs) -> Result<(), Failure> {
             head.cluster
         )));
     }
-    let peers = peers::members("--peers", args.peers.clone()).map_err(usage)?;
+    let peers = peers::member_map("--peers", args.peers.clone()).map_err(usage)?;
     // The address where the node will listen does not matter for its directory.
     let listen = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
     let mut config = NodeConfig::new(&args.cluster, args.id, &args.data_dir, listen, peers);
@@ -241,7 +243,7 @@ fn restore(file: &Path, args: &RestoreArgs) -> Result<(), Failure> {
         let exit_code = if is_used { REFUSED_FOR_SAFETY } else { exit::code_of(&error) };
         Failure { exit_code, message: error.to_string() }
     })?;
-    say(&format!("{} is ready for node {}", args.data_dir.display(), args.id.get()));
+    print_line(&format!("{} is ready for node {}", args.data_dir.display(), args.id.get()));
     let others: Vec<String> =
         config.peers.keys().filter(|id| **id != args.id).map(ToString::to_string).collect();
     if !others.is_empty() {

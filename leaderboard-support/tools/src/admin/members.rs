@@ -9,12 +9,12 @@ use serde_json::{Value, json};
 
 use super::survey;
 use crate::client::Client;
-use crate::client::args::{EndpointArgs, host_port, node_id};
+use crate::client::args::{EndpointArgs, parse_host_port, parse_node_id};
 use crate::client::request_error::RequestError;
-use crate::client::view::{ClusterView, MemberView, Refusal, printable};
+use crate::client::view::{ClusterView, MemberView, Refusal, sanitize};
 use crate::exit::{BAD_USAGE, FAILED, Failure};
-use crate::output::table::{or_dash, table};
-use crate::output::{Output, console, progress, say};
+use crate::output::table::{format_table, or_dash};
+use crate::output::{Output, console, print_line, print_progress};
 
 const LIST_HELP: &str = "\
 Example:
@@ -67,13 +67,13 @@ enum MembersCommand {
     #[command(after_help = ADD_HELP)]
     Add {
         /// The node's number; no other member may have it
-        #[arg(value_name = "ID", value_parser = node_id)]
+        #[arg(value_name = "ID", value_parser = parse_node_id)]
         id: u64,
         /// Its Raft address, for the other nodes
-        #[arg(value_name = "RAFT_ADDR", value_parser = host_port)]
+        #[arg(value_name = "RAFT_ADDR", value_parser = parse_host_port)]
         raft: NodeAddress,
         /// Its HTTP address
-        #[arg(value_name = "HTTP_ADDR", value_parser = host_port)]
+        #[arg(value_name = "HTTP_ADDR", value_parser = parse_host_port)]
         http: NodeAddress,
         /// Keep the node a learner, which receives the log but doesn't vote
         #[arg(long)]
@@ -83,14 +83,14 @@ enum MembersCommand {
     #[command(after_help = PROMOTE_HELP)]
     Promote {
         /// The node's number
-        #[arg(value_name = "ID", value_parser = node_id)]
+        #[arg(value_name = "ID", value_parser = parse_node_id)]
         id: u64,
     },
     /// Remove a node; it may be the leader
     #[command(after_help = REMOVE_HELP)]
     Remove {
         /// The node's number
-        #[arg(value_name = "ID", value_parser = node_id)]
+        #[arg(value_name = "ID", value_parser = parse_node_id)]
         id: u64,
     },
 }
@@ -124,28 +124,28 @@ const PAUSE: Duration = Duration::from_millis(500);
 const REMOVAL_TRIES: u32 = 3;
 
 async fn list(client: &Client, output: Output) -> Result<(), Failure> {
-    let (mut view, mut said) = client.describe_by_leader().await?;
+    let (mut view, mut said) = client.fetch_leader_view().await?;
     // Only a member itself knows that its state machine hangs.
     let endpoints: Vec<&str> = client.endpoints.iter().map(NodeAddress::as_str).collect();
     let mut hurried = client.clone();
     hurried.timeout = client.timeout.min(LOOK_TIMEOUT);
-    let views = survey::complete(&hurried, [view.clone()], &endpoints, &[]).await;
+    let views = survey::collect_views(&hurried, [view.clone()], &endpoints, &[]).await;
     for (at, member) in view.members.iter_mut().enumerate() {
         member.healthy &= !views.iter().any(|it| it.node == member.id && it.stall.is_some());
         said["members"][at]["healthy"] = member.healthy.into();
     }
     match output {
-        Output::Text => say(&table(&HEAD, &rows(&view))),
+        Output::Text => print_line(&format_table(&HEAD, &member_rows(&view))),
         Output::Json => {
             let (leader, members) = (said["leader"].take(), said["members"].take());
             let list = json!({ "cluster": view.cluster, "leader": leader, "members": members });
-            say(&list.to_string());
+            print_line(&list.to_string());
         }
     }
     Ok(())
 }
 
-fn rows(view: &ClusterView) -> Vec<Vec<String>> {
+fn member_rows(view: &ClusterView) -> Vec<Vec<String>> {
     let row = |member: &MemberView| {
         vec![
             member.id.to_string(),
@@ -162,10 +162,10 @@ fn rows(view: &ClusterView) -> Vec<Vec<String>> {
 }
 
 /// The command that adds a node, with placeholders for the addresses that are not known.
-pub(crate) fn add_command(id: u64, known: Option<&MemberView>) -> String {
+pub(crate) fn format_add_command(id: u64, known: Option<&MemberView>) -> String {
     let raft = known.and_then(|it| it.raft.as_deref()).unwrap_or("RAFT");
     let http = known.and_then(|it| it.http.as_deref()).unwrap_or("HTTP");
-    printable(&format!("`leaderboard members add {id} {raft} {http}`"))
+    sanitize(&format!("`leaderboard members add {id} {raft} {http}`"))
 }
 
 async fn add(
@@ -175,42 +175,44 @@ async fn add(
     http: &NodeAddress,
     learner: bool,
 ) -> Result<(), Failure> {
-    let (view, _) = client.describe_by_leader().await?;
+    let (view, _) = client.fetch_leader_view().await?;
     // Only the leader knows for certain: a removed node still considers itself a member.
     let leader_says = view.leader == Some(view.node);
     let member = view.member(id).filter(|_| leader_says);
-    if !member.is_some_and(MemberView::votes) {
-        check_new(&view, id, raft, http)?;
-        let (order, node) =
-            tokio::join!(check_order(client, raft), check_node(client, &view, id, http));
+    if !member.is_some_and(MemberView::is_voter) {
+        check_addresses_unique(&view, id, raft, http)?;
+        let (order, node) = tokio::join!(
+            check_address_order(client, raft),
+            check_node_identity(client, &view, id, http)
+        );
         order.and(node)?;
     }
     // Also for a member: the leader checks that the node at this address is that member.
     let body = json!({ "id": id, "raft": raft.as_str(), "http": http.as_str(), "learner": true });
-    let added = client.operate(&Method::POST, MEMBERS, Some(&body), client.timeout).await;
-    added.map_err(|request_error| request_error.tell(client.guessing))?;
-    if member.is_some_and(MemberView::votes) {
+    let added = client.admin_request(&Method::POST, MEMBERS, Some(&body), client.timeout).await;
+    added.map_err(|request_error| request_error.to_failure(client.guessing))?;
+    if member.is_some_and(MemberView::is_voter) {
         return promote(client, id).await;
     }
     if learner {
-        say(&format!(
+        print_line(&format!(
             "node {id} is a learner {}",
             if member.is_some() { "already" } else { "now" }
         ));
         return Ok(());
     }
-    progress(&format!(
+    print_progress(&format!(
         "node {id} is a learner; it becomes a voter when it has caught up (Ctrl-C keeps it a \
          learner)"
     ));
     tokio::select! {
         promoted = promote_when_ready(client, id, &body, view.term) => promoted,
-        () = console::ctrl_c() => Err(interrupted(client, id).await),
+        () = console::ctrl_c() => Err(interruption_failure(client, id).await),
     }
 }
 
 /// Checks that no other member has one of these addresses, and that they differ.
-fn check_new(
+fn check_addresses_unique(
     view: &ClusterView,
     id: u64,
     raft: &NodeAddress,
@@ -227,7 +229,7 @@ fn check_new(
         if let Some(member) = view.members.iter().filter(|it| it.id != id).find(has_it) {
             let other = member.id;
             let mut message = format!("{address} is an address of node {other}");
-            if !member.votes() {
+            if !member.is_voter() {
                 message += &format!(
                     ", a learner. If it was added by mistake, run `leaderboard members remove {other}` first"
                 );
@@ -240,13 +242,15 @@ fn check_new(
 
 /// Checks that no other node answers at the address: the learner would never catch up. A node that
 /// does not answer may start later.
-async fn check_node(
+async fn check_node_identity(
     client: &Client,
     view: &ClusterView,
     id: u64,
     http: &NodeAddress,
 ) -> Result<(), Failure> {
-    let Ok((found, _)) = client.describe(http.as_str(), LOOK_TIMEOUT).await else { return Ok(()) };
+    let Ok((found, _)) = client.fetch_view(http.as_str(), LOOK_TIMEOUT).await else {
+        return Ok(());
+    };
     if found.node == id && found.cluster == view.cluster {
         return Ok(());
     }
@@ -260,8 +264,9 @@ async fn check_node(
 
 /// Checks that the first of the two addresses is not the one for HTTP: the new node would be a
 /// member that nobody reaches.
-async fn check_order(client: &Client, raft: &NodeAddress) -> Result<(), Failure> {
-    let alone = client.ask_at(raft.as_str(), &Method::GET, "/livez", None, None, PROMOTION_ROUND);
+async fn check_address_order(client: &Client, raft: &NodeAddress) -> Result<(), Failure> {
+    let alone =
+        client.request_json(raft.as_str(), &Method::GET, "/livez", None, None, PROMOTION_ROUND);
     if alone.await.is_err() {
         return Ok(());
     }
@@ -285,29 +290,32 @@ async fn promote_when_ready(
     loop {
         let asked = tokio::time::Instant::now();
         let limit = PROMOTION_ROUND.min(client.timeout);
-        let news = match client.operate(&Method::POST, &path, None, limit).await {
+        let news = match client.admin_request(&Method::POST, &path, None, limit).await {
             Ok(_) => {
-                say(&format!("node {id} is a voter now"));
+                print_line(&format!("node {id} is a voter now"));
                 return Ok(());
             }
             // The request can be repeated until it succeeds or the operator interrupts it.
-            Err(RequestError::Refused(refusal)) if goes_on(&refusal) => {
+            Err(RequestError::Refused(refusal)) if is_promotion_retryable(&refusal) => {
                 // The address is not in the log, so a new leader may lack it.
-                if let Ok((view, _)) = client.describe_by_leader().await
+                if let Ok((view, _)) = client.fetch_leader_view().await
                     && view.leader == Some(view.node)
                     && view.term != term
                     && view.member(id).is_some()
-                    && client.operate(&Method::POST, MEMBERS, Some(addition), limit).await.is_ok()
+                    && client
+                        .admin_request(&Method::POST, MEMBERS, Some(addition), limit)
+                        .await
+                        .is_ok()
                 {
                     term = view.term;
                 }
                 refusal.detail
             }
             Err(RequestError::Broken(why)) => why,
-            Err(request_error) => return Err(request_error.tell(client.guessing)),
+            Err(request_error) => return Err(request_error.to_failure(client.guessing)),
         };
         if news != told {
-            progress(&format!("waiting: {news}"));
+            print_progress(&format!("waiting: {news}"));
             told = news;
         }
         // After an immediate refusal, the next one would be immediate too.
@@ -316,13 +324,13 @@ async fn promote_when_ready(
 }
 
 /// Whether the promotion may still succeed.
-fn goes_on(refusal: &Refusal) -> bool {
+fn is_promotion_retryable(refusal: &Refusal) -> bool {
     refusal.may_try_again || refusal.unknown
 }
 
 /// The message after an interruption: what the node is now.
-async fn interrupted(client: &Client, id: u64) -> Failure {
-    let kind = match client.describe_by_leader().await {
+async fn interruption_failure(client: &Client, id: u64) -> Failure {
+    let kind = match client.fetch_leader_view().await {
         Ok((view, _)) => view.member(id).map(|member| member.kind.clone()),
         Err(_) => Some("learner, as far as is known".to_owned()),
     };
@@ -338,20 +346,20 @@ async fn interrupted(client: &Client, id: u64) -> Failure {
 }
 
 async fn promote(client: &Client, id: u64) -> Result<(), Failure> {
-    let (view, _) = client.describe_by_leader().await?;
-    let votes = view.member(id).is_some_and(MemberView::votes);
+    let (view, _) = client.fetch_leader_view().await?;
+    let votes = view.member(id).is_some_and(MemberView::is_voter);
     // Also for a voter: if it came back without its data, the leader says what to do.
     let path = format!("/v1/cluster/members/{id}:promote");
-    let promoted = client.operate(&Method::POST, &path, None, client.timeout).await;
-    promoted.map_err(|request_error| request_error.tell(client.guessing))?;
-    say(&format!("node {id} is a voter {}", if votes { "already" } else { "now" }));
+    let promoted = client.admin_request(&Method::POST, &path, None, client.timeout).await;
+    promoted.map_err(|request_error| request_error.to_failure(client.guessing))?;
+    print_line(&format!("node {id} is a voter {}", if votes { "already" } else { "now" }));
     Ok(())
 }
 
 async fn remove(client: &Client, id: u64) -> Result<(), Failure> {
-    let (mut view, _) = client.describe_by_leader().await?;
+    let (mut view, _) = client.fetch_leader_view().await?;
     let advice = match view.member(id) {
-        Some(member) => Some(after_removal(client, member).await),
+        Some(member) => Some(removal_advice(client, member).await),
         None => None,
     };
     // Sends the request even if the node seems not to be a member: this view may be out of date.
@@ -361,39 +369,39 @@ async fn remove(client: &Client, id: u64) -> Result<(), Failure> {
     for tries_left in (0..REMOVAL_TRIES).rev() {
         // A request that arrives after this command has ended must not remove a replacement. Only
         // the leader is sure to have the last change.
-        let body = view.leads().then(|| json!({ "as_of": view.last_index }));
+        let body = view.is_leader().then(|| json!({ "as_of": view.last_index }));
         let mut removed =
-            client.operate(&Method::DELETE, &path, body.as_ref(), client.timeout).await;
+            client.admin_request(&Method::DELETE, &path, body.as_ref(), client.timeout).await;
         if removed.as_ref().is_err_and(|error| code_is(error, "unknown_parameter")) {
             // The node runs an earlier release.
-            removed = client.operate(&Method::DELETE, &path, None, client.timeout).await;
+            removed = client.admin_request(&Method::DELETE, &path, None, client.timeout).await;
         }
         match removed {
             Ok(_) => break,
             Err(error) if tries_left > 0 && code_is(&error, "change_in_progress") => {
                 tokio::time::sleep(PAUSE).await;
-                view = client.describe_by_leader().await?.0;
+                view = client.fetch_leader_view().await?.0;
             }
-            Err(error) => return Err(error.tell(client.guessing)),
+            Err(error) => return Err(error.to_failure(client.guessing)),
         }
     }
     if let Some(advice) = advice {
-        say(&format!("node {id} is no longer a member; {advice}"));
+        print_line(&format!("node {id} is no longer a member; {advice}"));
     } else {
-        say(&format!("node {id} is not a member: nothing to do"));
+        print_line(&format!("node {id} is not a member: nothing to do"));
     }
     Ok(())
 }
 
 /// Advice about the process of a removed member. In a replacement, it is already the new node.
-async fn after_removal(client: &Client, member: &MemberView) -> String {
+async fn removal_advice(client: &Client, member: &MemberView) -> String {
     let found = match &member.http {
-        Some(http) => client.describe(http, LOOK_TIMEOUT).await.ok(),
+        Some(http) => client.fetch_view(http, LOOK_TIMEOUT).await.ok(),
         None => None,
     };
     match found.map(|(view, _)| view).filter(|view| view.node == member.id) {
         Some(view) if view.joining.is_some() => {
-            let add = add_command(member.id, Some(member));
+            let add = format_add_command(member.id, Some(member));
             format!("an empty node waits at its address: to add that one, run {add}")
         }
         Some(_) => "stop its process".to_owned(),

@@ -6,7 +6,7 @@ use http::Method;
 use super::status;
 use crate::client::args::EndpointArgs;
 use crate::exit::{FAILED, Failure};
-use crate::output::{progress, say};
+use crate::output::{print_line, print_progress};
 
 pub(crate) const SNAPSHOT_HELP: &str = "\
 Without --endpoints, every member takes a snapshot; with it, exactly these nodes.
@@ -27,20 +27,20 @@ pub(crate) struct SnapshotArgs {
 /// Takes a snapshot on each given node, or on all members.
 pub(crate) async fn run(args: &SnapshotArgs) -> Result<(), Failure> {
     let client = args.endpoints.client()?;
-    let (endpoints, missing) = status::endpoints(&client).await?;
+    let (endpoints, missing) = status::discover_endpoints(&client).await?;
     let mut failed = missing;
     for endpoint in &endpoints {
         let (method, path) = (&Method::POST, "/v1/snapshots");
-        match client.ask_at(endpoint, method, path, None, None, client.timeout).await {
+        match client.request_json(endpoint, method, path, None, None, client.timeout).await {
             Ok(taken) => {
                 let number = |name: &str| taken[name].as_u64().unwrap_or_default();
                 let (node, index, bytes) = (number("node"), number("index"), number("bytes"));
-                say(&format!(
+                print_line(&format!(
                     "{endpoint}: node {node} has a snapshot at index {index}, {bytes} bytes"
                 ));
                 if taken["erased"] == false {
                     failed += 1;
-                    progress(&format!(
+                    print_progress(&format!(
                         "{endpoint}: removed players are still in its log. That needs a majority, \
                          free space, and with many players a longer --timeout. The node logs the cause"
                     ));
@@ -48,7 +48,7 @@ pub(crate) async fn run(args: &SnapshotArgs) -> Result<(), Failure> {
             }
             Err(request_error) => {
                 failed += 1;
-                progress(&format!("{endpoint}: {}", request_error.why()));
+                print_progress(&format!("{endpoint}: {}", request_error.reason()));
             }
         }
     }

@@ -10,15 +10,15 @@ use tokio::time::Instant;
 
 use super::survey;
 use crate::client::Client;
-use crate::client::args::{EndpointArgs, duration};
+use crate::client::args::{EndpointArgs, parse_duration_arg};
 use crate::client::view::ClusterView;
 use crate::exit::{FAILED, Failure};
-use crate::output::table::{or_dash, table};
-use crate::output::{Output, console, progress, say};
+use crate::output::table::{format_table, or_dash};
+use crate::output::{Output, console, print_line, print_progress};
 
 mod network;
 mod problems;
-use problems::{Finding, Kind, problems};
+use problems::{Finding, Severity, diagnose};
 
 pub(crate) const STATUS_HELP: &str = "\
 Without --endpoints, shows all members of the cluster; with it, exactly these nodes.
@@ -45,7 +45,7 @@ pub(crate) struct StatusArgs {
     #[arg(long)]
     watch: bool,
     /// Wait until the cluster is healthy and no node lags behind, for at most this long (e.g. 30s, 5m)
-    #[arg(long, value_name = "DURATION", value_parser = duration, conflicts_with = "watch")]
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration_arg, conflicts_with = "watch")]
     wait: Option<Duration>,
     /// Output format
     #[arg(short, long, value_name = "FORMAT", default_value = "text")]
@@ -59,7 +59,7 @@ const INTERVAL: Duration = Duration::from_secs(1);
 const PAUSE: Duration = Duration::from_millis(100);
 
 /// How long a temporary problem, such as an election, may last before it is reported.
-const PATIENCE: Duration = Duration::from_secs(3);
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(3);
 
 const HEAD: [&str; 12] = [
     "ENDPOINT", "ID", "ROLE", "LEADER", "TERM", "MEMBERS", "LAST", "COMMIT", "APPLIED", "SNAPSHOT",
@@ -70,16 +70,16 @@ const HEAD: [&str; 12] = [
 const DIGEST_SHOWN: usize = 12;
 
 /// The answer of one address.
-struct Report {
+struct EndpointReport {
     endpoint: String,
     said: Result<(ClusterView, Value), String>,
 }
 
 /// The result of asking everybody once.
 #[derive(Default)]
-struct Round {
+struct StatusPoll {
     /// The answers of the given addresses.
-    lines: Vec<Report>,
+    lines: Vec<EndpointReport>,
     /// The views of these nodes and of the other members.
     views: Vec<ClusterView>,
     /// The only given address is that of a balancer which refuses writes.
@@ -90,33 +90,34 @@ struct Round {
 pub(crate) async fn run(args: &StatusArgs) -> Result<(), Failure> {
     let client = args.endpoints.client()?;
     if let Some(wait) = args.wait {
-        return wait_until_well(&client, wait, args.output).await;
+        return wait_until_healthy(&client, wait, args.output).await;
     }
     if !args.watch {
-        let (round, found) = look(&client, &endpoints(&client).await?.0).await;
-        return show(&round.lines, &found, args.output, "");
+        let (round, found) =
+            poll_until_stable(&client, &discover_endpoints(&client).await?.0).await;
+        return print_status(&round.lines, &found, args.output, "");
     }
     // A terminal shows only the last status; in a file, they follow each other.
     let before = if console::is_terminal(&io::stdout()) { "\u{1b}[H\u{1b}[2J" } else { "" };
     let mut interrupted = std::pin::pin!(console::ctrl_c());
-    let (mut last, mut was_unsettled) = (Round::default(), false);
+    let (mut last, mut was_unsettled) = (StatusPoll::default(), false);
     loop {
         let round = async {
-            let shown = match endpoints(&client).await {
+            let shown = match discover_endpoints(&client).await {
                 Ok((endpoints, _)) => {
-                    let round = Round::ask(&client, &endpoints).await;
+                    let round = StatusPoll::fetch(&client, &endpoints).await;
                     let mut found = round.findings(&last);
                     // A temporary problem counts in the second round in a row.
-                    if !std::mem::replace(&mut was_unsettled, is_unsettled(&found)) {
-                        found.retain(|it| it.kind != Kind::Temporary);
+                    if !std::mem::replace(&mut was_unsettled, has_transient_problem(&found)) {
+                        found.retain(|it| it.kind != Severity::Temporary);
                     }
                     last = round;
-                    show(&last.lines, &found, args.output, before)
+                    print_status(&last.lines, &found, args.output, before)
                 }
                 Err(nobody) => Err(nobody),
             };
             if let Err(Failure { message, .. }) = shown {
-                say(&message);
+                print_line(&message);
             }
             tokio::time::sleep(INTERVAL).await;
         };
@@ -127,61 +128,66 @@ pub(crate) async fn run(args: &StatusArgs) -> Result<(), Failure> {
     }
 }
 
-fn is_unsettled(found: &[Finding]) -> bool {
-    found.iter().any(|finding| finding.kind == Kind::Temporary)
+fn has_transient_problem(found: &[Finding]) -> bool {
+    found.iter().any(|finding| finding.kind == Severity::Temporary)
 }
 
 /// Asks all nodes, and repeats that while a problem may be temporary.
-async fn look(client: &Client, endpoints: &[String]) -> (Round, Vec<Finding>) {
+async fn poll_until_stable(client: &Client, endpoints: &[String]) -> (StatusPoll, Vec<Finding>) {
     let begun = Instant::now();
-    let first = Round::ask(client, endpoints).await;
-    let mut found = first.findings(&Round::default());
+    let first = StatusPoll::fetch(client, endpoints).await;
+    let mut found = first.findings(&StatusPoll::default());
     let mut last = None;
     // However long the first round took: one round cannot tell a standstill from a moment's lag.
-    while is_unsettled(&found) && (last.is_none() || begun.elapsed() < PATIENCE) {
+    while has_transient_problem(&found) && (last.is_none() || begun.elapsed() < SETTLE_TIMEOUT) {
         tokio::time::sleep(PAUSE).await;
-        found = last.insert(Round::ask(client, endpoints).await).findings(&first);
+        found = last.insert(StatusPoll::fetch(client, endpoints).await).findings(&first);
     }
     (last.unwrap_or(first), found)
 }
 
 /// Waits until there is no problem and all members have the entries that existed at the start, then
 /// shows the status. Also shows it if that takes too long.
-async fn wait_until_well(client: &Client, wait: Duration, output: Output) -> Result<(), Failure> {
+async fn wait_until_healthy(
+    client: &Client,
+    wait: Duration,
+    output: Output,
+) -> Result<(), Failure> {
     let begun = Instant::now();
     let endpoints = loop {
-        match endpoints(client).await {
+        match discover_endpoints(client).await {
             Err(_nobody_yet) if begun.elapsed() < wait => tokio::time::sleep(PAUSE).await,
             endpoints => break endpoints?.0,
         }
     };
-    let (mut goal, mut last) = (None, Round::default());
+    let (mut goal, mut last) = (None, StatusPoll::default());
     loop {
-        let round = Round::ask(client, &endpoints).await;
+        let round = StatusPoll::fetch(client, &endpoints).await;
         let mut found = round.findings(&last);
         // Lasting problems are reported, but not waited for.
-        let mut is_done = round.lines.iter().all(|it| it.said.is_ok()) && !is_unsettled(&found);
-        if is_done && found.iter().all(|it| it.kind != Kind::Lasting) {
-            let behind = round.behind(&mut goal);
+        let mut is_done =
+            round.lines.iter().all(|it| it.said.is_ok()) && !has_transient_problem(&found);
+        if is_done && found.iter().all(|it| it.kind != Severity::Lasting) {
+            let behind = round.lag_reason(&mut goal);
             is_done = behind.is_none();
-            found.extend(behind.map(|text| Kind::Temporary.of(text)));
+            found.extend(behind.map(|text| Severity::Temporary.finding(text)));
         }
         if is_done || begun.elapsed() >= wait {
-            for finding in found.iter_mut().filter(|it| it.kind == Kind::AllowsRestart) {
-                finding.kind = Kind::Note;
+            for finding in found.iter_mut().filter(|it| it.kind == Severity::AllowsRestart) {
+                finding.kind = Severity::Note;
             }
-            return show(&round.lines, &found, output, "");
+            return print_status(&round.lines, &found, output, "");
         }
         last = round;
         tokio::time::sleep(PAUSE).await;
     }
 }
 
-impl Round {
-    async fn ask(client: &Client, endpoints: &[String]) -> Self {
+impl StatusPoll {
+    async fn fetch(client: &Client, endpoints: &[String]) -> Self {
         let lines = join_all(endpoints.iter().map(|endpoint| async move {
-            let said = client.describe(endpoint, client.timeout).await;
-            Report { endpoint: endpoint.clone(), said }
+            let said = client.fetch_view(endpoint, client.timeout).await;
+            EndpointReport { endpoint: endpoint.clone(), said }
         }));
         let lines = lines.await;
         let given = lines.iter().filter_map(|line| Some(line.said.as_ref().ok()?.0.clone()));
@@ -189,9 +195,9 @@ impl Round {
             let lines = lines.iter().filter(|it| it.said.is_ok() == answers);
             lines.map(|it| it.endpoint.as_str()).collect::<Vec<_>>()
         });
-        let views = survey::complete(client, given, &answered, &silent).await;
+        let views = survey::collect_views(client, given, &answered, &silent).await;
         let refuses_writes = match (&answered[..], &silent[..]) {
-            ([only], []) => survey::refuses_writes(client, only).await,
+            ([only], []) => survey::is_unconfirmed_balancer(client, only).await,
             _ => false,
         };
         Self { lines, views, refuses_writes }
@@ -201,14 +207,14 @@ impl Round {
     fn findings(&self, before: &Self) -> Vec<Finding> {
         let silent = self.lines.iter().filter(|line| line.said.is_err()).count();
         let text = format!("{silent} of {} do not answer", self.lines.len());
-        let mut found = Vec::from_iter((silent > 0).then(|| Kind::Lasting.of(text)));
+        let mut found = Vec::from_iter((silent > 0).then(|| Severity::Lasting.finding(text)));
         let text = "the balancer refuses writes, because too few of its nodes answer: start them, \
             or take outdated addresses out of its --nodes";
-        found.extend(self.refuses_writes.then(|| Kind::Temporary.of(text.to_owned())));
-        found.extend(problems(&Vec::from_iter(&self.views), &Vec::from_iter(&before.views)));
-        if found.iter().all(|it| matches!(it.kind, Kind::Note | Kind::AllowsRestart)) {
-            found.extend(survey::unseen(&self.views).iter().map(|member| {
-                Kind::Note.of(format!(
+        found.extend(self.refuses_writes.then(|| Severity::Temporary.finding(text.to_owned())));
+        found.extend(diagnose(&Vec::from_iter(&self.views), &Vec::from_iter(&before.views)));
+        if found.iter().all(|it| matches!(it.kind, Severity::Note | Severity::AllowsRestart)) {
+            found.extend(survey::members_without_view(&self.views).iter().map(|member| {
+                Severity::Note.finding(format!(
                     "node {} cannot be asked from here, so only the others' view of it counts: \
                      list it or a balancer in --endpoints",
                     member.id
@@ -219,9 +225,10 @@ impl Round {
     }
 
     /// Why it is not certain that all members have the entries up to `goal`. The first call sets that.
-    fn behind(&self, goal: &mut Option<u64>) -> Option<String> {
+    fn lag_reason(&self, goal: &mut Option<u64>) -> Option<String> {
         // A node that has just started does not know yet what is committed. The leader has all of it.
-        let Some(leader) = survey::reference(&self.views).filter(|view| view.leads()) else {
+        let Some(leader) = survey::reference_view(&self.views).filter(|view| view.is_leader())
+        else {
             let text = "only the leader knows whether all have caught up: list it in --endpoints";
             return Some(text.to_owned());
         };
@@ -243,16 +250,22 @@ impl Round {
 }
 
 /// Shows the status, the notes and the problems.
-fn show(lines: &[Report], found: &[Finding], output: Output, before: &str) -> Result<(), Failure> {
+fn print_status(
+    lines: &[EndpointReport],
+    found: &[Finding],
+    output: Output,
+    before: &str,
+) -> Result<(), Failure> {
     let text = match output {
-        Output::Text => table(&HEAD, &lines.iter().map(row).collect::<Vec<_>>()),
-        Output::Json => Value::Array(lines.iter().map(object).collect()).to_string(),
+        Output::Text => format_table(&HEAD, &lines.iter().map(table_row).collect::<Vec<_>>()),
+        Output::Json => Value::Array(lines.iter().map(json_row).collect()).to_string(),
     };
     // One write, so that the screen does not flicker.
-    say(&format!("{before}{text}"));
-    let (notes, problems): (Vec<_>, Vec<_>) = found.iter().partition(|it| it.kind == Kind::Note);
+    print_line(&format!("{before}{text}"));
+    let (notes, problems): (Vec<_>, Vec<_>) =
+        found.iter().partition(|it| it.kind == Severity::Note);
     for note in notes {
-        progress(&format!("note: {}", note.text));
+        print_progress(&format!("note: {}", note.text));
     }
     if problems.is_empty() {
         return Ok(());
@@ -262,14 +275,14 @@ fn show(lines: &[Report], found: &[Finding], output: Output, before: &str) -> Re
 }
 
 /// The given addresses, or those of all known members, and how many members have no known address.
-pub(crate) async fn endpoints(client: &Client) -> Result<(Vec<String>, usize), Failure> {
+pub(crate) async fn discover_endpoints(client: &Client) -> Result<(Vec<String>, usize), Failure> {
     if !client.guessing {
         return Ok((client.endpoints.iter().map(ToString::to_string).collect(), 0));
     }
-    let (view, _) = client.describe_any().await?;
+    let (view, _) = client.fetch_any_view().await?;
     let known: Vec<String> = view.members.iter().filter_map(|member| member.http.clone()).collect();
     for member in view.members.iter().filter(|member| member.http.is_none()) {
-        progress(&format!(
+        print_progress(&format!(
             "where node {} answers HTTP is unknown: start it if it does not run, or else start it \
              with --advertise, or list it in --endpoints",
             member.id
@@ -279,12 +292,12 @@ pub(crate) async fn endpoints(client: &Client) -> Result<(Vec<String>, usize), F
     Ok((known, missing))
 }
 
-fn row(Report { endpoint, said }: &Report) -> Vec<String> {
+fn table_row(EndpointReport { endpoint, said }: &EndpointReport) -> Vec<String> {
     let (view, _) = match said {
         Ok(said) => said,
         Err(why) => return vec![endpoint.clone(), "-".to_owned(), why.clone()],
     };
-    let learners = view.members.iter().filter(|member| !member.votes()).count();
+    let learners = view.members.iter().filter(|member| !member.is_voter()).count();
     let members = match (view.members.len() - learners, learners) {
         (voters, 0) => voters.to_string(),
         (voters, learners) => format!("{voters}+{learners}"),
@@ -305,7 +318,7 @@ fn row(Report { endpoint, said }: &Report) -> Vec<String> {
     ]
 }
 
-fn object(Report { endpoint, said }: &Report) -> Value {
+fn json_row(EndpointReport { endpoint, said }: &EndpointReport) -> Value {
     match said {
         Ok((_, said)) => json!({ "endpoint": endpoint, "cluster": said }),
         Err(why) => json!({ "endpoint": endpoint, "error": why }),

@@ -12,21 +12,21 @@ use crate::client::view::{ClusterView, MemberView};
 const MEMBER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The most reliable view: that of the newest leader, or else any.
-pub(crate) fn reference<'a>(
+pub(crate) fn reference_view<'a>(
     views: impl IntoIterator<Item = &'a ClusterView>,
 ) -> Option<&'a ClusterView> {
-    views.into_iter().max_by_key(|view| (view.leads(), view.term))
+    views.into_iter().max_by_key(|view| (view.is_leader(), view.term))
 }
 
 /// The members that have no view among these.
-pub(crate) fn unseen(views: &[ClusterView]) -> Vec<&MemberView> {
-    let members = reference(views).into_iter().flat_map(|view| &view.members);
+pub(crate) fn members_without_view(views: &[ClusterView]) -> Vec<&MemberView> {
+    let members = reference_view(views).into_iter().flat_map(|view| &view.members);
     members.filter(|member| views.iter().all(|view| view.node != member.id)).collect()
 }
 
 /// These views, one for each node, and those of the other members that can be had: from a balancer
 /// among the endpoints that `answered`, or else from the member, unless its address is `silent`.
-pub(crate) async fn complete(
+pub(crate) async fn collect_views(
     client: &Client,
     given: impl IntoIterator<Item = ClusterView>,
     answered: &[&str],
@@ -38,43 +38,46 @@ pub(crate) async fn complete(
             views.push(view);
         }
     }
-    if !unseen(&views).is_empty() {
-        let overviews = join_all(answered.iter().map(|at| overview(client, at))).await;
-        add_members(&mut views, overviews.into_iter().flatten());
+    if !members_without_view(&views).is_empty() {
+        let overviews = join_all(answered.iter().map(|at| fetch_balancer_views(client, at))).await;
+        add_member_views(&mut views, overviews.into_iter().flatten());
     }
     // A user who has chosen TLS must not have the API key sent in plain text.
     let is_tls = |address: &&str| address.starts_with("https://");
-    let addresses = unseen(&views).into_iter().filter_map(|member| member.http.as_deref());
+    let addresses =
+        members_without_view(&views).into_iter().filter_map(|member| member.http.as_deref());
     let addresses = addresses
         .filter(|address| !silent.contains(address))
         .filter(|address| is_tls(address) || !answered.iter().all(is_tls));
     let limit = client.timeout.min(MEMBER_TIMEOUT);
-    let answers = join_all(addresses.map(|address| client.describe(address, limit))).await;
-    add_members(&mut views, answers.into_iter().flatten().map(|(view, _)| view));
+    let answers = join_all(addresses.map(|address| client.fetch_view(address, limit))).await;
+    add_member_views(&mut views, answers.into_iter().flatten().map(|(view, _)| view));
     views
 }
 
 /// The views that a balancer has of its nodes; none if a node answers at this address.
-async fn overview(client: &Client, at: &str) -> Vec<ClusterView> {
-    let said = client.ask_at(at, &Method::GET, "/lb/cluster", None, None, client.timeout).await;
+async fn fetch_balancer_views(client: &Client, at: &str) -> Vec<ClusterView> {
+    let said =
+        client.request_json(at, &Method::GET, "/lb/cluster", None, None, client.timeout).await;
     let said = said.unwrap_or_default();
     let nodes = said["nodes"].as_array().into_iter().flatten();
     nodes.filter_map(|node| serde_json::from_value(node["cluster"].clone()).ok()).collect()
 }
 
 /// Whether a balancer answers at this address that has not confirmed its cluster.
-pub(crate) async fn refuses_writes(client: &Client, at: &str) -> bool {
-    let said = client.ask_at(at, &Method::GET, "/lb/cluster", None, None, client.timeout).await;
+pub(crate) async fn is_unconfirmed_balancer(client: &Client, at: &str) -> bool {
+    let said =
+        client.request_json(at, &Method::GET, "/lb/cluster", None, None, client.timeout).await;
     let balancer = &said.unwrap_or_default()["balancer"];
     balancer["cluster_id"].is_string() && balancer["cluster_confirmed"] == false
 }
 
 /// Adds the views of unseen members. Seen from here, an address may belong to another cluster.
-fn add_members(views: &mut Vec<ClusterView>, found: impl Iterator<Item = ClusterView>) {
+fn add_member_views(views: &mut Vec<ClusterView>, found: impl Iterator<Item = ClusterView>) {
     for view in found {
-        let is_ours = reference(&*views)
-            .is_some_and(|it| it.cluster == view.cluster && !it.has_other_id_than(&view));
-        if is_ours && unseen(views).iter().any(|member| member.id == view.node) {
+        let is_ours = reference_view(&*views)
+            .is_some_and(|it| it.cluster == view.cluster && !it.cluster_id_differs(&view));
+        if is_ours && members_without_view(views).iter().any(|member| member.id == view.node) {
             views.push(view);
         }
     }

@@ -5,11 +5,11 @@ use http::Method;
 use serde_json::json;
 
 use crate::client::Client;
-use crate::client::args::{EndpointArgs, node_id};
+use crate::client::args::{EndpointArgs, parse_node_id};
 use crate::client::request_error::RequestError;
 use crate::client::view::Refusal;
 use crate::exit::{FAILED, Failure};
-use crate::output::say;
+use crate::output::print_line;
 
 pub(crate) const TRANSFER_HELP: &str = "\
 Examples:
@@ -20,7 +20,7 @@ Examples:
 #[derive(Clone, Debug, Args)]
 pub(crate) struct TransferArgs {
     /// Voter that becomes the leader [default: the one with the most complete log]
-    #[arg(value_name = "ID", value_parser = node_id)]
+    #[arg(value_name = "ID", value_parser = parse_node_id)]
     to: Option<u64>,
     #[command(flatten)]
     endpoints: EndpointArgs,
@@ -30,10 +30,13 @@ pub(crate) async fn run(args: &TransferArgs) -> Result<(), Failure> {
     let (client, to) = (&args.endpoints.client()?, args.to);
     let body = to.map(|to| json!({ "to": to }));
     let path = "/v1/cluster/leader:transfer";
-    let done = match client.operate(&Method::POST, path, body.as_ref(), client.timeout).await {
+    let done = match client.admin_request(&Method::POST, path, body.as_ref(), client.timeout).await
+    {
         Ok(done) => done,
         Err(request_error) => {
-            return Err(about(request_error, client, to).await.tell(client.guessing));
+            return Err(explain_non_member(request_error, client, to)
+                .await
+                .to_failure(client.guessing));
         }
     };
     let leader = done["leader"].as_u64().unwrap_or_default();
@@ -43,7 +46,7 @@ pub(crate) async fn run(args: &TransferArgs) -> Result<(), Failure> {
             message: format!("node {leader} leads now, not node {to}: an election came in between"),
         }),
         _ => {
-            say(&format!("node {leader} leads"));
+            print_line(&format!("node {leader} leads"));
             Ok(())
         }
     }
@@ -51,10 +54,14 @@ pub(crate) async fn run(args: &TransferArgs) -> Result<(), Failure> {
 
 /// Corrects the refusal of a transfer to a node that is not a member. The leader refuses it like a
 /// learner, but the operator needs other advice.
-async fn about(request_error: RequestError, client: &Client, to: Option<u64>) -> RequestError {
+async fn explain_non_member(
+    request_error: RequestError,
+    client: &Client,
+    to: Option<u64>,
+) -> RequestError {
     match (request_error, to) {
         (RequestError::Refused(refusal), Some(to)) if refusal.code == "not_a_voter" => {
-            let said = client.describe_by_leader().await;
+            let said = client.fetch_leader_view().await;
             if !said.is_ok_and(|(view, _)| view.member(to).is_none()) {
                 return RequestError::Refused(refusal);
             }

@@ -39,7 +39,7 @@ pub(crate) struct EndpointArgs {
         env = "LEADERBOARD_TIMEOUT",
         value_name = "DURATION",
         default_value = "8s",
-        value_parser = timeout
+        value_parser = parse_timeout
     )]
     timeout: Duration,
     /// API key, if the cluster requires one. Its scope must be read, submit (to add scores) or admin (to
@@ -56,12 +56,12 @@ pub(crate) struct EndpointArgs {
 }
 
 impl EndpointArgs {
-    pub(crate) fn were_given(&self) -> bool {
+    pub(crate) fn has_endpoints(&self) -> bool {
         !self.endpoints.is_empty()
     }
 
     pub(crate) fn client(&self) -> Result<Client, Failure> {
-        let endpoints = if self.were_given() {
+        let endpoints = if self.has_endpoints() {
             self.endpoints.clone()
         } else {
             let parse = |text: &&str| text.parse().expect("an address");
@@ -72,34 +72,34 @@ impl EndpointArgs {
                 exit_code: FAILED,
                 message: format!("--ca: {error}"),
             })?;
-        let speaks_tls = endpoints.iter().find(|endpoint| endpoint.speaks_tls());
+        let speaks_tls = endpoints.iter().find(|endpoint| endpoint.uses_tls());
         if let (Some(endpoint), None) = (speaks_tls, &authorities) {
             let message = format!("{endpoint} needs --ca FILE: {HOW_TO_NAME_ONE}");
             return Err(Failure { exit_code: BAD_USAGE, message });
         }
-        let (timeout, guessing, key) = (self.timeout, !self.were_given(), self.api_key.clone());
+        let (timeout, guessing, key) = (self.timeout, !self.has_endpoints(), self.api_key.clone());
         Ok(Client::new(endpoints, timeout, guessing, key, authorities))
     }
 }
 
 /// Parses the address of a node, without a scheme.
-pub(crate) fn host_port(text: &str) -> Result<NodeAddress, String> {
+pub(crate) fn parse_host_port(text: &str) -> Result<NodeAddress, String> {
     let address = text.parse().ok().filter(|_| !text.contains("://"));
     address.ok_or_else(|| "an address is HOST:PORT, as in 127.0.0.1:8081".to_owned())
 }
 
-pub(crate) fn node_id(text: &str) -> Result<u64, String> {
+pub(crate) fn parse_node_id(text: &str) -> Result<u64, String> {
     // JSON numbers are exact up to here.
     let id = text.parse().ok().filter(|id| (1..1 << 53).contains(id));
     id.ok_or_else(|| "a node's id is a whole number from 1".to_owned())
 }
 
-pub(crate) fn duration(text: &str) -> Result<Duration, String> {
+pub(crate) fn parse_duration_arg(text: &str) -> Result<Duration, String> {
     parse_duration(text)
         .ok_or_else(|| "expected a whole number of ms, s or m, as in 30s".to_owned())
 }
 
-fn timeout(text: &str) -> Result<Duration, String> {
+fn parse_timeout(text: &str) -> Result<Duration, String> {
     let range = Duration::from_millis(1)..=Duration::from_secs(60);
     parse_duration(text)
         .filter(|timeout| range.contains(timeout))

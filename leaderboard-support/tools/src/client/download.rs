@@ -8,11 +8,11 @@ use std::time::Duration;
 
 use http_body::Body as _;
 
-use super::addresses::Policy;
+use super::failover::RetryPolicy;
 use super::request_error::RequestError;
 use super::{Client, next_frame};
 use crate::exit::{FAILED, Failure};
-use crate::output::{console, progress, say};
+use crate::output::{console, print_line, progress};
 
 /// The connection counts as lost after this time without data.
 const SILENCE_MAX: Duration = Duration::from_secs(30);
@@ -24,22 +24,22 @@ pub(crate) const PRIVATE: u32 = 0o600;
 pub(crate) const ORDINARY: u32 = 0o666;
 
 /// Creates a file in place of any other, which would keep its mode and its readers.
-pub(crate) fn create(file: &Path, mode: u32) -> io::Result<File> {
+pub(crate) fn create_replacing(file: &Path, mode: u32) -> io::Result<File> {
     let _ = fs::remove_file(file); // If it stays, the next line fails.
     File::options().write(true).create_new(true).mode(mode).open(file)
 }
 
 /// A new file, which gets its name when it is complete.
-pub(crate) struct NewFile<'a> {
+pub(crate) struct PartialFile<'a> {
     file: &'a Path,
     pub(crate) incomplete: PathBuf,
 }
 
-impl<'a> NewFile<'a> {
-    pub(crate) fn called(file: &'a Path) -> Result<Self, Failure> {
+impl<'a> PartialFile<'a> {
+    pub(crate) fn for_path(file: &'a Path) -> Result<Self, Failure> {
         if file.exists() {
             let why = "it already exists: choose another name, or remove it";
-            return Err(failure(file, &io::Error::new(io::ErrorKind::AlreadyExists, why)));
+            return Err(file_failure(file, &io::Error::new(io::ErrorKind::AlreadyExists, why)));
         }
         let mut name = file.file_name().unwrap_or_default().to_owned();
         name.push(".incomplete");
@@ -53,14 +53,14 @@ impl<'a> NewFile<'a> {
         check: impl FnOnce(&Path) -> Result<String, Failure>,
     ) -> Result<(), Failure> {
         let Self { file, incomplete } = self;
-        let failed = |error: io::Error| failure(file, &error);
+        let failed = |error: io::Error| file_failure(file, &error);
         let written = written.and_then(|()| check(&incomplete));
         let about = written.inspect_err(|_| drop(fs::remove_file(&incomplete)))?;
         fs::rename(&incomplete, file).map_err(failed)?;
         let parent = file.parent().filter(|parent| !parent.as_os_str().is_empty());
         let parent = File::open(parent.unwrap_or(Path::new(".")));
         parent.and_then(|dir| dir.sync_all()).map_err(failed)?;
-        say(&format!("{}: {about}", file.display()));
+        print_line(&format!("{}: {about}", file.display()));
         Ok(())
     }
 }
@@ -73,16 +73,16 @@ pub(crate) async fn download(
     mode: u32,
     check: impl FnOnce(&Path) -> Result<String, Failure>,
 ) -> Result<(), RequestError> {
-    let new = NewFile::called(file).map_err(RequestError::Failed)?;
-    let fetched = client.in_turn(Policy::UntilAnswered, |endpoint, limit| {
-        fetch(client, endpoint, path, &new.incomplete, mode, limit)
+    let new = PartialFile::for_path(file).map_err(RequestError::Failed)?;
+    let fetched = client.try_endpoints(RetryPolicy::UntilAnswered, |endpoint, limit| {
+        download_from(client, endpoint, path, &new.incomplete, mode, limit)
     });
     fetched.await.inspect_err(|_| drop(fs::remove_file(&new.incomplete)))?;
     new.finish(Ok(()), check).map_err(RequestError::Failed)
 }
 
 /// Fetches a file from one address.
-async fn fetch(
+async fn download_from(
     client: &Client,
     endpoint: &str,
     path: &str,
@@ -90,10 +90,10 @@ async fn fetch(
     mode: u32,
     limit: Duration,
 ) -> Result<(), RequestError> {
-    let mut body = client.open(endpoint, path, None, limit).await?;
-    let failed = |error: io::Error| RequestError::Failed(failure(to, &error));
-    let mut file = BufWriter::new(create(to, mode).map_err(failed)?);
-    let bar = progress::of_bytes("saving", body.size_hint().exact());
+    let mut body = client.open_stream(endpoint, path, None, limit).await?;
+    let failed = |error: io::Error| RequestError::Failed(file_failure(to, &error));
+    let mut file = BufWriter::new(create_replacing(to, mode).map_err(failed)?);
+    let bar = progress::bytes_bar("saving", body.size_hint().exact());
     while let Some(frame) = next_frame(&mut body, SILENCE_MAX).await? {
         file.write_all(&frame).map_err(failed)?;
         bar.inc(frame.len() as u64);
@@ -104,28 +104,35 @@ async fn fetch(
 
 /// Writes a file to standard output. A reader that ends early, such as `head`, is a failure unless
 /// `in_part` says that a part of the file is of use.
-pub(crate) async fn pour(client: &Client, path: &str, in_part: bool) -> Result<(), RequestError> {
-    let poured = client.in_turn(Policy::UntilAnswered, |endpoint, limit| {
-        pour_from(client, endpoint, path, in_part, limit)
+pub(crate) async fn download_to_stdout(
+    client: &Client,
+    path: &str,
+    in_part: bool,
+) -> Result<(), RequestError> {
+    let poured = client.try_endpoints(RetryPolicy::UntilAnswered, |endpoint, limit| {
+        download_to_stdout_from(client, endpoint, path, in_part, limit)
     });
     poured.await
 }
 
 /// The same from one address. Once the output has begun, no other node can go on with it.
-async fn pour_from(
+async fn download_to_stdout_from(
     client: &Client,
     endpoint: &str,
     path: &str,
     in_part: bool,
     limit: Duration,
 ) -> Result<(), RequestError> {
-    let mut body = client.open(endpoint, path, None, limit).await?;
+    let mut body = client.open_stream(endpoint, path, None, limit).await?;
     let failed = |why: String| RequestError::Failed(Failure { exit_code: FAILED, message: why });
     let mut has_begun = false;
     loop {
         let frame = match next_frame(&mut body, SILENCE_MAX).await {
             Err(request_error) if has_begun => {
-                return Err(failed(format!("the output is incomplete: {}", request_error.why())));
+                return Err(failed(format!(
+                    "the output is incomplete: {}",
+                    request_error.reason()
+                )));
             }
             frame => frame?,
         };
@@ -143,6 +150,6 @@ async fn pour_from(
     io::stdout().flush().map_err(|error| failed(format!("cannot write the output: {error}")))
 }
 
-pub(crate) fn failure(file: &Path, error: &io::Error) -> Failure {
+pub(crate) fn file_failure(file: &Path, error: &io::Error) -> Failure {
     Failure { exit_code: FAILED, message: format!("{}: {error}", file.display()) }
 }

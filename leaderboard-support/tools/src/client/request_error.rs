@@ -18,7 +18,7 @@ pub(crate) enum RequestError {
 
 impl RequestError {
     /// Whether the request may have been carried out.
-    pub(crate) fn is_unknown(&self) -> bool {
+    pub(crate) fn is_outcome_unknown(&self) -> bool {
         match self {
             Self::Broken(_) => true,
             Self::Refused(refusal) => refusal.unknown,
@@ -27,7 +27,7 @@ impl RequestError {
     }
 
     /// The reason at one address, in a line.
-    pub(crate) fn why(self) -> String {
+    pub(crate) fn reason(self) -> String {
         match self {
             Self::NotSent(why) | Self::Broken(why) => why,
             Self::Refused(refusal) if refusal.code == "key_required" => advice(&refusal).to_owned(),
@@ -37,7 +37,7 @@ impl RequestError {
     }
 
     /// The message for the user, with advice. `guessing` means that the user has named no address.
-    pub(crate) fn tell(self, guessing: bool) -> Failure {
+    pub(crate) fn to_failure(self, guessing: bool) -> Failure {
         let message = match self {
             Self::Failed(failure) => return failure,
             Self::NotSent(why) if guessing => format!(
@@ -112,7 +112,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_refusal_says_what_to_do() {
+    fn rejection_messages_include_advice() {
         let refused = |code: &str, unknown| {
             let refusal = Refusal {
                 status: StatusCode::CONFLICT,
@@ -121,7 +121,7 @@ mod tests {
                 may_try_again: false,
                 unknown,
             };
-            RequestError::Refused(refusal).tell(true).message
+            RequestError::Refused(refusal).to_failure(true).message
         };
         for (code, unknown, told) in [
             ("no_leader", false, "`leaderboard status`"),
@@ -135,7 +135,7 @@ mod tests {
         }
         assert_eq!(refused("internal", false), "The detail.");
         let nobody = RequestError::NotSent("127.0.0.1:1: connection refused".to_owned());
-        let message = nobody.tell(true).message;
+        let message = nobody.to_failure(true).message;
         assert!(message.contains("connection refused\nIs the cluster running?"), "{message}");
         assert!(message.contains("`leaderboard cluster` starts one"), "{message}");
     }

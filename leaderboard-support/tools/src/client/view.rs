@@ -110,7 +110,7 @@ pub(crate) struct MemberView {
 }
 
 impl ClusterView {
-    pub(crate) fn leads(&self) -> bool {
+    pub(crate) fn is_leader(&self) -> bool {
         self.role == "leader"
     }
 
@@ -119,7 +119,7 @@ impl ClusterView {
     }
 
     /// Whether both nodes know the ids of their clusters, and these differ.
-    pub(crate) fn has_other_id_than(&self, other: &Self) -> bool {
+    pub(crate) fn cluster_id_differs(&self, other: &Self) -> bool {
         self.cluster_id.as_ref().zip(other.cluster_id.as_ref()).is_some_and(|(one, two)| one != two)
     }
 
@@ -129,7 +129,7 @@ impl ClusterView {
 }
 
 impl MemberView {
-    pub(crate) fn votes(&self) -> bool {
+    pub(crate) fn is_voter(&self) -> bool {
         self.kind == "voter"
     }
 }
@@ -148,10 +148,10 @@ pub(crate) struct Refusal {
 
 impl Refusal {
     /// Parses an unsuccessful response, whatever server has sent it.
-    pub(crate) fn of(status: StatusCode, body: &Value) -> Self {
+    pub(crate) fn from_response(status: StatusCode, body: &Value) -> Self {
         let text = |name: &str| body.get(name).and_then(Value::as_str);
         let detail = match text("detail") {
-            Some(detail) => printable(detail),
+            Some(detail) => sanitize(detail),
             None => format!("the answer is {status}"),
         };
         let unknown = match text("outcome") {
@@ -161,7 +161,7 @@ impl Refusal {
         };
         Self {
             status,
-            code: text("code").map(printable).unwrap_or_default(),
+            code: text("code").map(sanitize).unwrap_or_default(),
             detail,
             may_try_again: !unknown && text("retry") == Some("safe"),
             unknown,
@@ -171,7 +171,7 @@ impl Refusal {
 
 /// Replaces control characters in text from another process or a player, so that it can neither
 /// control the terminal nor reverse the order of what follows.
-pub(crate) fn printable(text: &str) -> String {
+pub(crate) fn sanitize(text: &str) -> String {
     text.chars().map(|c| if c.is_control() || is_invisible(c) { '\u{fffd}' } else { c }).collect()
 }
 
@@ -197,14 +197,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_name_cannot_turn_the_line_round() {
-        assert_eq!(printable("a\u{202e}b\u{1b}[2J\u{2066}"), "a\u{fffd}b\u{fffd}[2J\u{fffd}");
-        assert_eq!(printable("José, 李雷, 👩\u{200d}🚀"), "José, 李雷, 👩\u{200d}🚀");
+    fn bidi_and_control_characters_are_replaced() {
+        assert_eq!(sanitize("a\u{202e}b\u{1b}[2J\u{2066}"), "a\u{fffd}b\u{fffd}[2J\u{fffd}");
+        assert_eq!(sanitize("José, 李雷, 👩\u{200d}🚀"), "José, 李雷, 👩\u{200d}🚀");
     }
 
     #[test]
-    fn a_refusal_says_whether_something_was_done() {
-        let of = |status, body: Value| Refusal::of(StatusCode::from_u16(status).unwrap(), &body);
+    fn refusal_parses_outcome_and_retry_advice() {
+        let of = |status, body: Value| {
+            Refusal::from_response(StatusCode::from_u16(status).unwrap(), &body)
+        };
         let refusal = of(
             503,
             json!({ "code": "no_leader", "detail": "No\u{1b}[2J", "outcome": "not_applied",

@@ -17,33 +17,33 @@ pub(crate) enum Command {
     /// Restarts a process; if it runs, it stops in an orderly way first.
     Restart(Member),
     /// Pauses a process with SIGSTOP, or resumes it with SIGCONT.
-    Pause(Member, Turn),
+    Pause(Member, Switch),
     /// Cuts a node off from the other nodes, not from clients.
-    Cut(u16, Turn),
+    Partition(u16, Switch),
     /// Writes scores continuously and counts them.
-    Load(Turn),
+    Load(Switch),
     Status,
     Help,
     Quit,
-    Nonsense(String),
+    Invalid(String),
 }
 
 /// The direction of a switch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Turn {
+pub(crate) enum Switch {
     On,
     Off,
     /// To the other position.
-    Over,
+    Toggle,
 }
 
-impl Turn {
+impl Switch {
     /// The new position of the switch.
-    pub(crate) fn from(self, is_on: bool) -> bool {
+    pub(crate) fn apply(self, is_on: bool) -> bool {
         match self {
             Self::On => true,
             Self::Off => false,
-            Self::Over => !is_on,
+            Self::Toggle => !is_on,
         }
     }
 }
@@ -51,7 +51,7 @@ impl Turn {
 /// Reads commands on a separate thread, because reading a terminal cannot be cancelled. At the end
 /// of the input the cluster stops if it was Ctrl-D on a terminal; a file or `/dev/null` just has no
 /// more commands.
-pub(crate) fn read_commands() -> mpsc::Receiver<Command> {
+pub(crate) fn spawn_stdin_reader() -> mpsc::Receiver<Command> {
     let (commands, received) = mpsc::channel(COMMANDS_MAX);
     std::thread::spawn(move || {
         let stdin = io::stdin();
@@ -81,25 +81,25 @@ pub(crate) fn parse(line: &str) -> Command {
         id => node(id).map(Member::Node),
     };
     let pause = |name, turn| member(name).map(|member| Command::Pause(member, turn));
-    let cut = |id, turn| node(id).map(|id| Command::Cut(id, turn));
+    let cut = |id, turn| node(id).map(|id| Command::Partition(id, turn));
     let command = match words[..] {
         ["k" | "kill", name] => member(name).map(Command::Kill),
         ["r" | "restart", name] => member(name).map(Command::Restart),
-        ["p", name] => pause(name, Turn::Over),
-        ["pause", name] => pause(name, Turn::On),
-        ["resume", name] => pause(name, Turn::Off),
-        ["c", id] => cut(id, Turn::Over),
-        ["cut", id] => cut(id, Turn::On),
-        ["reconnect", id] => cut(id, Turn::Off),
-        ["l"] => Some(Command::Load(Turn::Over)),
-        ["load", "on"] => Some(Command::Load(Turn::On)),
-        ["load", "off"] => Some(Command::Load(Turn::Off)),
+        ["p", name] => pause(name, Switch::Toggle),
+        ["pause", name] => pause(name, Switch::On),
+        ["resume", name] => pause(name, Switch::Off),
+        ["c", id] => cut(id, Switch::Toggle),
+        ["cut", id] => cut(id, Switch::On),
+        ["reconnect", id] => cut(id, Switch::Off),
+        ["l"] => Some(Command::Load(Switch::Toggle)),
+        ["load", "on"] => Some(Command::Load(Switch::On)),
+        ["load", "off"] => Some(Command::Load(Switch::Off)),
         ["s"] => Some(Command::Status),
         ["h" | "?" | "help"] => Some(Command::Help),
         ["q" | "quit" | "exit"] => Some(Command::Quit),
         _ => None,
     };
-    command.unwrap_or_else(|| Command::Nonsense(line.trim().to_owned()))
+    command.unwrap_or_else(|| Command::Invalid(line.trim().to_owned()))
 }
 
 #[cfg(test)]
@@ -107,30 +107,33 @@ mod tests {
     use super::*;
 
     #[test]
-    fn commands_are_short_and_forgiving() {
+    fn short_commands_parse_and_malformed_are_rejected() {
         assert_eq!(parse("k 2"), Command::Kill(Member::Node(2)));
         assert_eq!(parse("  r   b "), Command::Restart(Member::Balancer));
-        assert_eq!(parse("p 1"), Command::Pause(Member::Node(1), Turn::Over));
-        assert_eq!(parse("c 3"), Command::Cut(3, Turn::Over));
-        assert_eq!(parse("l"), Command::Load(Turn::Over));
+        assert_eq!(parse("p 1"), Command::Pause(Member::Node(1), Switch::Toggle));
+        assert_eq!(parse("c 3"), Command::Partition(3, Switch::Toggle));
+        assert_eq!(parse("l"), Command::Load(Switch::Toggle));
         assert_eq!(parse("s"), Command::Status);
         assert_eq!(parse("help"), Command::Help);
         assert_eq!(parse("q"), Command::Quit);
         for nonsense in ["k", "k x", "k 1 2", "c b", "cut", "load", "-1", "k -1", "k 99999"] {
-            assert_eq!(parse(nonsense), Command::Nonsense(nonsense.to_owned()));
+            assert_eq!(parse(nonsense), Command::Invalid(nonsense.to_owned()));
         }
     }
 
     #[test]
-    fn the_page_says_which_way() {
+    fn page_commands_set_switch_explicitly() {
         assert_eq!(parse("kill 2"), Command::Kill(Member::Node(2)));
-        assert_eq!(parse("pause 2"), Command::Pause(Member::Node(2), Turn::On));
-        assert_eq!(parse("resume 2"), Command::Pause(Member::Node(2), Turn::Off));
-        assert_eq!(parse("cut 2"), Command::Cut(2, Turn::On));
-        assert_eq!(parse("reconnect 2"), Command::Cut(2, Turn::Off));
-        assert_eq!(parse("load off"), Command::Load(Turn::Off));
+        assert_eq!(parse("pause 2"), Command::Pause(Member::Node(2), Switch::On));
+        assert_eq!(parse("resume 2"), Command::Pause(Member::Node(2), Switch::Off));
+        assert_eq!(parse("cut 2"), Command::Partition(2, Switch::On));
+        assert_eq!(parse("reconnect 2"), Command::Partition(2, Switch::Off));
+        assert_eq!(parse("load off"), Command::Load(Switch::Off));
         for (is_on, ways) in [(false, [true, false, true]), (true, [true, false, false])] {
-            assert_eq!([Turn::On, Turn::Off, Turn::Over].map(|turn| turn.from(is_on)), ways);
+            assert_eq!(
+                [Switch::On, Switch::Off, Switch::Toggle].map(|turn| turn.apply(is_on)),
+                ways
+            );
         }
     }
 }

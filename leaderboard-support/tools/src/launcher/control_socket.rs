@@ -14,7 +14,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::{sleep, timeout};
 
 /// The time limit for one request with its answer.
-const PATIENCE: Duration = Duration::from_secs(1);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The maximum length of a request in bytes.
 const LINE_BYTES_MAX: u64 = 100;
@@ -44,7 +44,9 @@ pub(crate) fn listen(socket: &Path) -> io::Result<mpsc::Receiver<PageRequest>> {
         while !page_requests.is_closed() {
             match listener.accept().await {
                 // A client that closes the connection gets no answer.
-                Ok((stream, _)) => drop(timeout(PATIENCE, serve(stream, &page_requests)).await),
+                Ok((stream, _)) => {
+                    drop(timeout(REQUEST_TIMEOUT, serve(stream, &page_requests)).await)
+                }
                 Err(_) => sleep(ACCEPT_PAUSE).await,
             }
         }
@@ -67,7 +69,7 @@ async fn serve(stream: UnixStream, page_requests: &mpsc::Sender<PageRequest>) ->
 mod tests {
     use super::*;
 
-    async fn ask(socket: &Path, line: &str) -> String {
+    async fn send_line(socket: &Path, line: &str) -> String {
         let mut stream = UnixStream::connect(socket).await.unwrap();
         stream.write_all(line.as_bytes()).await.unwrap();
         let mut answer = String::new();
@@ -76,7 +78,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_line_gets_its_answer_and_a_long_one_does_no_harm() {
+    async fn control_socket_answers_normal_long_and_empty_lines() {
         let dir = tempfile::tempdir().unwrap();
         let socket = dir.path().join("socket");
         fs::write(&socket, "left behind").unwrap();
@@ -86,9 +88,9 @@ mod tests {
                 let _ = answer.send(format!("{} bytes", line.len()));
             }
         });
-        assert_eq!(ask(&socket, "kill 2\n").await, "6 bytes");
-        assert_eq!(ask(&socket, &"x".repeat(100)).await, "100 bytes");
-        assert_eq!(ask(&socket, "\n").await, "0 bytes");
+        assert_eq!(send_line(&socket, "kill 2\n").await, "6 bytes");
+        assert_eq!(send_line(&socket, &"x".repeat(100)).await, "100 bytes");
+        assert_eq!(send_line(&socket, "\n").await, "0 bytes");
         assert_eq!(fs::metadata(&socket).unwrap().permissions().mode() & 0o777, 0o600);
     }
 }

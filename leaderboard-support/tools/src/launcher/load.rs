@@ -22,7 +22,7 @@ mod tally;
 
 use tally::Tally;
 
-use crate::scores::submit::new_key;
+use crate::scores::submit::new_idempotency_key;
 
 const BOARD: &str = "/v1/boards/load";
 
@@ -50,7 +50,7 @@ const ANSWER_BYTES_MAX: usize = 1 << 20;
 
 /// The counts that the page shows.
 #[derive(Debug, Serialize)]
-pub(crate) struct Score {
+pub(crate) struct LoadStats {
     pub(crate) is_on: bool,
     pub(crate) acknowledged: u64,
     pub(crate) lost: u64,
@@ -69,19 +69,19 @@ pub(crate) struct Score {
 
 /// Writes scores and counts them.
 #[derive(Debug)]
-pub(crate) struct Load {
-    work: Arc<Work>,
+pub(crate) struct LoadGenerator {
+    work: Arc<Workload>,
     _tasks: JoinSet<()>,
 }
 
-impl Load {
+impl LoadGenerator {
     /// Creates the load generator, which is off. Must run inside a runtime.
     pub(crate) fn new(balancer: SocketAddr, api_key: Option<&str>) -> Self {
-        Self::with(balancer, api_key.map(|key| format!("Bearer {key}")))
+        Self::spawn(balancer, api_key.map(|key| format!("Bearer {key}")))
     }
 
-    fn with(balancer: SocketAddr, authorization: Option<String>) -> Self {
-        let work = Arc::new(Work {
+    fn spawn(balancer: SocketAddr, authorization: Option<String>) -> Self {
+        let work = Arc::new(Workload {
             http: Client::builder(TokioExecutor::new()).build_http(),
             balancer,
             authorization,
@@ -99,16 +99,16 @@ impl Load {
     }
 
     /// Turns it on or off. It counts from zero each time it is turned on.
-    pub(crate) fn turn(&mut self, is_on: bool) {
+    pub(crate) fn set_enabled(&mut self, is_on: bool) {
         if is_on == self.is_on() {
             return;
         }
         if self.work.problem().is_some() {
-            *self = Self::with(self.work.balancer, self.work.authorization.clone());
+            *self = Self::spawn(self.work.balancer, self.work.authorization.clone());
         }
         let now = Instant::now();
         if is_on {
-            self.work.tally().begin(now);
+            self.work.tally().reset_counts(now);
         } else {
             self.work.tally().pause(now);
         }
@@ -117,34 +117,34 @@ impl Load {
 
     /// Turns it off and waits until each score was looked up, within the time limit.
     pub(crate) async fn finish(&mut self, patience: Duration) {
-        self.turn(false);
+        self.set_enabled(false);
         let looked_up = async {
-            while !self.work.tally().is_compared() {
+            while !self.work.tally().are_acks_verified() {
                 sleep(PAUSE).await;
             }
         };
         let _ = timeout(patience, looked_up).await;
     }
 
-    pub(crate) fn score(&self) -> Score {
+    pub(crate) fn stats(&self) -> LoadStats {
         let (mut tally, now) = (self.work.tally(), Instant::now());
-        Score {
+        LoadStats {
             is_on: self.is_on(),
             acknowledged: tally.acknowledged,
             lost: tally.lost,
             doubled: tally.doubled,
-            is_compared: tally.is_compared(),
-            gap_ms: tally.gap(now).as_millis(),
+            is_compared: tally.are_acks_verified(),
+            gap_ms: tally.current_gap(now).as_millis(),
             longest_gap_ms: tally.longest_gap(now).as_millis(),
-            per_second: tally.per_second(now),
-            bars: tally.bars(now),
+            per_second: tally.acks_per_second(now),
+            bars: tally.ack_histogram(now),
             problem: self.work.problem().clone(),
         }
     }
 }
 
 #[derive(Debug)]
-struct Work {
+struct Workload {
     http: Client<HttpConnector, Full<Bytes>>,
     balancer: SocketAddr,
     authorization: Option<String>,
@@ -173,18 +173,18 @@ struct PlayerScore {
     score: i64,
 }
 
-async fn run(work: Arc<Work>) {
+async fn run(work: Arc<Workload>) {
     let mut is_on = work.is_on.subscribe();
     if is_on.wait_for(|is_on| *is_on).await.is_err() {
         return;
     }
-    if work.insist(Method::PUT, "", &json!({ "operator": "sum" })).await {
-        tokio::join!(write(&work), check(&work));
+    if work.retry_until_success(Method::PUT, "", &json!({ "operator": "sum" })).await {
+        tokio::join!(write_scores(&work), verify_scores(&work));
     }
 }
 
 /// Writes scores while it is on, without waiting for earlier ones.
-async fn write(work: &Arc<Work>) {
+async fn write_scores(work: &Arc<Workload>) {
     let mut is_on = work.is_on.subscribe();
     let mut writing = JoinSet::new();
     let mut next = interval(WRITE_INTERVAL);
@@ -198,26 +198,26 @@ async fn write(work: &Arc<Work>) {
         if writing.len() >= WAITING_MAX {
             continue;
         }
-        let Some(player) = work.tally().take() else { continue };
+        let Some(player) = work.tally().take_idle_player() else { continue };
         let work = Arc::clone(work);
         writing.spawn(async move {
-            let score = json!({ "player": name(player), "score": 1 });
-            if work.insist(Method::POST, "/scores", &score).await {
-                work.tally().acknowledged(player, Instant::now());
+            let score = json!({ "player": player_name(player), "score": 1 });
+            if work.retry_until_success(Method::POST, "/scores", &score).await {
+                work.tally().record_ack(player, Instant::now());
             }
         });
     }
 }
 
 /// Compares the board with the acknowledged scores, until all of them were found there.
-async fn check(work: &Work) {
-    let names: Vec<String> = (0..PLAYERS).map(name).collect();
+async fn verify_scores(work: &Workload) {
+    let names: Vec<String> = (0..PLAYERS).map(player_name).collect();
     let question = json!({ "players": names });
     let mut is_on = work.is_on.subscribe();
     loop {
         let has_ended = work.problem().is_some();
-        let before = work.tally().look();
-        let answer = work.ask(&Method::POST, "/players:batchGet", &question, None).await;
+        let before = work.tally().baseline();
+        let answer = work.request(&Method::POST, "/players:batchGet", &question, None).await;
         let board = match answer {
             Some((StatusCode::OK, body)) => serde_json::from_slice::<Board>(&body).ok(),
             // The board existed before, so all its scores are lost.
@@ -237,7 +237,7 @@ async fn check(work: &Work) {
             }
         }
         sleep(CHECK_INTERVAL).await;
-        let is_settled = work.tally().is_settled();
+        let is_settled = work.tally().is_fully_verified();
         if is_settled && is_on.wait_for(|is_on| *is_on).await.is_err() {
             return;
         }
@@ -245,11 +245,11 @@ async fn check(work: &Work) {
 }
 
 /// The name of a player. Names sort in the order of the numbers.
-fn name(player: usize) -> String {
+fn player_name(player: usize) -> String {
     format!("player {player:03}")
 }
 
-impl Work {
+impl Workload {
     fn tally(&self) -> MutexGuard<'_, Tally> {
         // The value is consistent after every call, so a panic elsewhere does no harm.
         self.tally.lock().unwrap_or_else(PoisonError::into_inner)
@@ -261,10 +261,10 @@ impl Work {
 
     /// Repeats a request with the same key until it succeeds. Returns `false` if it never will;
     /// then the load stops.
-    async fn insist(&self, method: Method, path: &str, body: &Value) -> bool {
-        let key = new_key();
+    async fn retry_until_success(&self, method: Method, path: &str, body: &Value) -> bool {
+        let key = new_idempotency_key();
         loop {
-            match self.ask(&method, path, body, Some(&key)).await {
+            match self.request(&method, path, body, Some(&key)).await {
                 Some((status, _)) if status.is_success() => return true,
                 Some((_, body)) => {
                     let refusal: ProblemDocument =
@@ -283,7 +283,7 @@ impl Work {
     }
 
     /// Sends a request; `None` if there is no answer.
-    async fn ask(
+    async fn request(
         &self,
         method: &Method,
         path: &str,

@@ -33,27 +33,27 @@ pub(crate) struct NodeView {
 }
 
 impl NodeView {
-    fn leads(&self) -> bool {
+    fn is_leader(&self) -> bool {
         self.role.eq_ignore_ascii_case("leader")
     }
 }
 
 /// Requests the status of nodes.
 #[derive(Clone, Debug)]
-pub(crate) struct Questioner {
+pub(crate) struct StatusClient {
     http: Client<HttpConnector, Full<Bytes>>,
     /// The value of `Authorization`, if the nodes require a key.
     authorization: Option<String>,
 }
 
-impl Questioner {
+impl StatusClient {
     pub(crate) fn new(api_key: Option<&str>) -> Self {
         let authorization = api_key.map(|key| format!("Bearer {key}"));
         Self { http: Client::builder(TokioExecutor::new()).build_http(), authorization }
     }
 
     /// A node's view of the cluster, or `None` if it does not answer.
-    pub(crate) async fn ask(&self, node: SocketAddr) -> Option<NodeView> {
+    pub(crate) async fn fetch_view(&self, node: SocketAddr) -> Option<NodeView> {
         let mut request = Request::get(format!("http://{node}/v1/cluster"));
         if let Some(authorization) = &self.authorization {
             request = request.header(AUTHORIZATION, authorization);
@@ -82,7 +82,7 @@ pub(crate) enum Observation {
     CaughtUp { node: u16, applied: u64, took: Duration },
     /// A node runs but finds no leader, although another one leads: most likely the others refuse
     /// it.
-    LeftOut { node: u16 },
+    Leaderless { node: u16 },
 }
 
 /// Turns views into news. Views may be out of date or contradict each other; the newest term
@@ -101,7 +101,7 @@ pub(crate) struct Observer {
 
 impl Observer {
     /// Records the start of a node; `again` if it has run before.
-    pub(crate) fn started(&mut self, node: u16, again: bool, now: Instant) {
+    pub(crate) fn on_start(&mut self, node: u16, again: bool, now: Instant) {
         self.views.remove(&node);
         if again {
             self.behind.insert(node, now);
@@ -109,15 +109,15 @@ impl Observer {
     }
 
     /// Records the end of a node. Returns whether it was the leader.
-    pub(crate) fn ended(&mut self, node: u16, now: Instant) -> bool {
+    pub(crate) fn on_exit(&mut self, node: u16, now: Instant) -> bool {
         self.views.remove(&node);
         self.behind.remove(&node);
         self.left_out.remove(&node);
-        self.away(node, now)
+        self.on_isolated(node, now)
     }
 
     /// Records that the others do not hear a node any more. Returns whether it was the leader.
-    pub(crate) fn away(&mut self, node: u16, now: Instant) -> bool {
+    pub(crate) fn on_isolated(&mut self, node: u16, now: Instant) -> bool {
         let led = self.elected.is_some_and(|(leader, _)| leader == node);
         if led {
             self.leader_lost = Some(now);
@@ -126,7 +126,7 @@ impl Observer {
     }
 
     /// Records that they hear it again. If no other leader was elected, it still leads.
-    pub(crate) fn back(&mut self, node: u16) {
+    pub(crate) fn on_reconnected(&mut self, node: u16) {
         if self.elected.is_some_and(|(leader, _)| leader == node) {
             self.leader_lost = None;
         }
@@ -150,20 +150,20 @@ impl Observer {
         };
         let mut news = Vec::new();
         let newer = self.elected.is_none_or(|(_, term)| view.term > term);
-        if view.leads() && newer {
+        if view.is_leader() && newer {
             let gap = self.leader_lost.take().map(|lost| now.duration_since(lost));
             self.elected = Some((node, view.term));
             news.push(Observation::Elected { node, term: view.term, gap });
         }
         self.views.insert(node, view);
-        news.extend(self.caught_up(node, now));
-        news.extend(self.left_out(node, now));
+        news.extend(self.detect_caught_up(node, now));
+        news.extend(self.detect_leaderless(node, now));
         news
     }
 
-    fn left_out(&mut self, node: u16, now: Instant) -> Option<Observation> {
+    fn detect_leaderless(&mut self, node: u16, now: Instant) -> Option<Observation> {
         let finds_none = self.views.get(&node).is_some_and(|view| view.leader.is_none());
-        if !finds_none || !self.views.values().any(NodeView::leads) {
+        if !finds_none || !self.views.values().any(NodeView::is_leader) {
             self.left_out.remove(&node);
             return None;
         }
@@ -172,12 +172,12 @@ impl Observer {
             return None;
         }
         *is_told = true;
-        Some(Observation::LeftOut { node })
+        Some(Observation::Leaderless { node })
     }
 
     /// A node has caught up when it follows a leader of the current term (or leads) and has
     /// applied what any node knows to be committed.
-    fn caught_up(&mut self, node: u16, now: Instant) -> Option<Observation> {
+    fn detect_caught_up(&mut self, node: u16, now: Instant) -> Option<Observation> {
         let started = *self.behind.get(&node)?;
         let view = self.views.get(&node)?;
         let committed = self.views.values().map(|view| view.commit_index).max()?;
@@ -200,12 +200,12 @@ mod tests {
         Some(NodeView { role, leader, term, commit_index, applied_index: applied })
     }
 
-    fn after(start: Instant, milliseconds: u64) -> Instant {
+    fn plus_millis(start: Instant, milliseconds: u64) -> Instant {
         start + Duration::from_millis(milliseconds)
     }
 
     #[test]
-    fn an_election_is_told_once_and_a_deposed_leader_not_at_all() {
+    fn election_is_reported_once_and_stale_leader_ignored() {
         let (mut observer, now) = (Observer::default(), Instant::now());
         let elected = |node, term| vec![Observation::Elected { node, term, gap: None }];
         assert_eq!(observer.observe(1, view("follower", None, 1, 0), now), []);
@@ -217,46 +217,49 @@ mod tests {
     }
 
     #[test]
-    fn the_time_without_a_leader_counts_from_its_end() {
+    fn leaderless_gap_starts_at_leader_exit() {
         let (mut observer, start) = (Observer::default(), Instant::now());
         observer.observe(2, view("leader", Some(2), 1, 0), start);
-        assert!(!observer.ended(1, start), "a follower");
-        assert!(observer.ended(2, start), "the leader");
-        let news = observer.observe(3, view("leader", Some(3), 2, 0), after(start, 700));
+        assert!(!observer.on_exit(1, start), "a follower");
+        assert!(observer.on_exit(2, start), "the leader");
+        let news = observer.observe(3, view("leader", Some(3), 2, 0), plus_millis(start, 700));
         let gap = Some(Duration::from_millis(700));
         assert_eq!(news, [Observation::Elected { node: 3, term: 2, gap }]);
     }
 
     #[test]
-    fn a_leader_that_is_heard_again_was_not_lost() {
+    fn reconnected_leader_causes_no_leaderless_gap() {
         let (mut observer, start) = (Observer::default(), Instant::now());
         observer.observe(2, view("leader", Some(2), 1, 0), start);
-        assert!(observer.away(2, start));
-        observer.back(2);
-        let news = observer.observe(3, view("leader", Some(3), 2, 0), after(start, 700));
+        assert!(observer.on_isolated(2, start));
+        observer.on_reconnected(2);
+        let news = observer.observe(3, view("leader", Some(3), 2, 0), plus_millis(start, 700));
         assert_eq!(news, [Observation::Elected { node: 3, term: 2, gap: None }]);
     }
 
     #[test]
-    fn a_restarted_node_has_caught_up_when_it_applied_what_is_committed() {
+    fn restarted_node_is_caught_up_at_commit_index() {
         let (mut observer, start) = (Observer::default(), Instant::now());
         observer.observe(1, view("leader", Some(1), 3, 100), start);
-        observer.started(2, true, start);
-        assert_eq!(observer.observe(2, None, after(start, 50)), []);
-        assert_eq!(observer.observe(2, view("follower", None, 2, 60), after(start, 100)), []);
-        assert_eq!(observer.observe(2, view("follower", Some(1), 3, 99), after(start, 200)), []);
-        let news = observer.observe(2, view("follower", Some(1), 3, 100), after(start, 300));
+        observer.on_start(2, true, start);
+        assert_eq!(observer.observe(2, None, plus_millis(start, 50)), []);
+        assert_eq!(observer.observe(2, view("follower", None, 2, 60), plus_millis(start, 100)), []);
+        assert_eq!(
+            observer.observe(2, view("follower", Some(1), 3, 99), plus_millis(start, 200)),
+            []
+        );
+        let news = observer.observe(2, view("follower", Some(1), 3, 100), plus_millis(start, 300));
         let took = Duration::from_millis(300);
         assert_eq!(news, [Observation::CaughtUp { node: 2, applied: 100, took }]);
         assert_eq!(observer.observe(2, view("follower", Some(1), 3, 100), start), []);
     }
 
     #[test]
-    fn a_node_that_the_others_do_not_let_in_is_told_once() {
+    fn node_that_finds_no_leader_is_reported_once() {
         let (mut observer, start) = (Observer::default(), Instant::now());
         let mut news = Vec::new();
         for seconds in 0..60 {
-            let now = after(start, seconds * 1000);
+            let now = plus_millis(start, seconds * 1000);
             news.extend(observer.observe(2, view("pre-candidate", None, 0, 0), now));
             // As long as there is no leader, the node is not left out.
             let (role, leader) =
@@ -264,19 +267,23 @@ mod tests {
             observer.observe(1, view(role, leader, 1, 5), now);
             assert_eq!(news.len(), usize::from(seconds >= 26), "{seconds}");
         }
-        assert_eq!(news, [Observation::LeftOut { node: 2 }]);
+        assert_eq!(news, [Observation::Leaderless { node: 2 }]);
         // After another start it is reported again.
-        observer.ended(2, after(start, 60_000));
+        observer.on_exit(2, plus_millis(start, 60_000));
         let mut again = |seconds: u64| {
-            observer.observe(2, view("pre-candidate", None, 0, 0), after(start, seconds * 1000))
+            observer.observe(
+                2,
+                view("pre-candidate", None, 0, 0),
+                plus_millis(start, seconds * 1000),
+            )
         };
-        assert_eq!([again(61), again(67)], [vec![], vec![Observation::LeftOut { node: 2 }]]);
+        assert_eq!([again(61), again(67)], [vec![], vec![Observation::Leaderless { node: 2 }]]);
     }
 
     #[test]
-    fn a_first_start_is_no_recovery() {
+    fn first_start_is_not_reported_as_recovery() {
         let (mut observer, start) = (Observer::default(), Instant::now());
-        observer.started(2, false, start);
+        observer.on_start(2, false, start);
         assert_eq!(observer.observe(2, view("follower", Some(1), 1, 0), start), []);
     }
 }

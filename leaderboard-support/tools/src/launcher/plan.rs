@@ -13,7 +13,7 @@ use raft_core::NodeId;
 use rustix::fs::{FlockOperation, flock};
 use rustix::io::Errno;
 
-use super::relays::End;
+use super::relays::RelayRoute;
 use crate::data_home::data_dir;
 use crate::offline::certs;
 use crate::offline::certs::CertsArgs;
@@ -99,7 +99,7 @@ impl fmt::Display for Member {
 
 impl Member {
     /// The name of the process in commands.
-    pub(crate) fn key(self) -> String {
+    pub(crate) fn command_name(self) -> String {
         match self {
             Self::Node(id) => id.to_string(),
             Self::Balancer => "b".to_owned(),
@@ -153,7 +153,7 @@ impl Plan {
             no_api_keys,
             api_key,
         };
-        match plan.nodes().find(|&id| listen.port() == plan.http(id).port()) {
+        match plan.node_ids().find(|&id| listen.port() == plan.http_address(id).port()) {
             Some(id) => Err(format!(
                 "--listen {listen} takes the HTTP port of node {id}: choose another, or move the \
                  nodes with --base-port"
@@ -168,7 +168,7 @@ impl Plan {
     pub(crate) fn check(&self) -> Result<File, String> {
         // This comes first: otherwise a second launcher would only get the advice to use other
         // ports.
-        let claim = self.claim_data_dir()?;
+        let claim = self.lock_data_dir()?;
         self.check_ports()?;
         self.make_certificates()?;
         Ok(claim)
@@ -178,11 +178,15 @@ impl Plan {
         let below_listen = "choose another with --listen HOST:PORT";
         let below_base = "choose others with --base-port BASE";
         let mut ports = vec![(self.listen, "the balancer".to_owned(), below_listen)];
-        for id in self.nodes() {
-            ports.push((self.http(id), format!("HTTP of node {id}"), below_base));
-            ports.push((self.raft(id), format!("Raft of node {id}"), below_base));
+        for id in self.node_ids() {
+            ports.push((self.http_address(id), format!("HTTP of node {id}"), below_base));
+            ports.push((self.raft_address(id), format!("Raft of node {id}"), below_base));
             if !self.direct {
-                ports.push((self.raft_behind(id), format!("Raft of node {id}"), below_base));
+                ports.push((
+                    self.raft_listen_address(id),
+                    format!("Raft of node {id}"),
+                    below_base,
+                ));
             }
         }
         for (address, purpose, advice) in ports {
@@ -206,7 +210,7 @@ impl Plan {
         let certs = CertsArgs {
             out: self.certs_dir(),
             cluster: CLUSTER.to_owned(),
-            nodes: self.nodes().filter_map(node_id).collect(),
+            nodes: self.node_ids().filter_map(node_id).collect(),
             http: Vec::new(),
             days: CERTIFICATE_DAYS,
             renew: true,
@@ -217,7 +221,7 @@ impl Plan {
     }
 
     /// Locks the data directory: only one launcher at a time may use it.
-    fn claim_data_dir(&self) -> Result<File, String> {
+    fn lock_data_dir(&self) -> Result<File, String> {
         let shown = self.data_dir.display();
         DirBuilder::new().recursive(true).mode(0o700).create(&self.data_dir).map_err(|error| {
             format!("cannot create {shown}: {error}; choose another --data-dir")
@@ -242,15 +246,15 @@ impl Plan {
             }
             Err(error) => return Err(failed(error.into())),
         }
-        let page = page_address(self.listen);
+        let page = page_url(self.listen);
         file.set_len(0).and_then(|()| writeln!(file, "{page}")).map_err(failed)?;
-        self.check_size()?;
+        self.check_cluster_size()?;
         Ok(file)
     }
 
     /// Checks the number of nodes, which is fixed with the data: nodes that believe in clusters of
     /// different sizes could elect two leaders.
-    fn check_size(&self) -> Result<(), String> {
+    fn check_cluster_size(&self) -> Result<(), String> {
         let shown = self.data_dir.display();
         let file = self.data_dir.join(NODES_FILE);
         match std::fs::read_to_string(&file) {
@@ -268,13 +272,13 @@ impl Plan {
         }
     }
 
-    pub(crate) fn nodes(&self) -> impl Iterator<Item = u16> + use<> {
+    pub(crate) fn node_ids(&self) -> impl Iterator<Item = u16> + use<> {
         1..=self.nodes
     }
 
     /// All processes, in the order of their start.
     pub(crate) fn members(&self) -> impl Iterator<Item = Member> + use<> {
-        self.nodes().map(Member::Node).chain([Member::Balancer])
+        self.node_ids().map(Member::Node).chain([Member::Balancer])
     }
 
     pub(crate) fn listen(&self) -> SocketAddr {
@@ -286,29 +290,33 @@ impl Plan {
         self.api_key.as_deref()
     }
 
-    pub(crate) fn http(&self, id: u16) -> SocketAddr {
+    pub(crate) fn http_address(&self, id: u16) -> SocketAddr {
         loopback(self.base_port + id)
     }
 
     /// The address at which the other nodes reach this one.
-    pub(crate) fn raft(&self, id: u16) -> SocketAddr {
+    pub(crate) fn raft_address(&self, id: u16) -> SocketAddr {
         loopback(self.base_port + id - RAFT_BELOW_HTTP)
     }
 
     /// The address at which a node listens: behind its relay, if there is one.
-    fn raft_behind(&self, id: u16) -> SocketAddr {
-        let address = self.raft(id);
+    fn raft_listen_address(&self, id: u16) -> SocketAddr {
+        let address = self.raft_address(id);
         if self.direct { address } else { SocketAddr::from((BEHIND_RELAYS, address.port())) }
     }
 
     /// The ends of the relays, unless the nodes connect directly.
-    pub(crate) fn relays(&self) -> Option<Vec<End>> {
-        let end = |node| End { node, relay: self.raft(node), listens: self.raft_behind(node) };
-        (!self.direct).then(|| self.nodes().map(end).collect())
+    pub(crate) fn relays(&self) -> Option<Vec<RelayRoute>> {
+        let end = |node| RelayRoute {
+            node,
+            relay: self.raft_address(node),
+            listens: self.raft_listen_address(node),
+        };
+        (!self.direct).then(|| self.node_ids().map(end).collect())
     }
 
     /// The socket for requests from the page, which the balancer forwards.
-    pub(crate) fn socket(&self) -> PathBuf {
+    pub(crate) fn socket_path(&self) -> PathBuf {
         self.data_dir.join(SOCKET_FILE)
     }
 
@@ -325,7 +333,7 @@ impl Plan {
     }
 
     /// The log file for the standard output and error of a process.
-    pub(crate) fn log(&self, member: Member) -> PathBuf {
+    pub(crate) fn log_path(&self, member: Member) -> PathBuf {
         self.data_dir.join(match member {
             Member::Node(id) => format!("node-{id}.log"),
             Member::Balancer => "balancer.log".to_owned(),
@@ -335,7 +343,7 @@ impl Plan {
     /// The arguments that make this program run as one of the processes.
     pub(crate) fn arguments(&self, member: Member) -> Vec<OsString> {
         let list = |item: &dyn Fn(u16) -> String| {
-            OsString::from(self.nodes().map(item).collect::<Vec<_>>().join(","))
+            OsString::from(self.node_ids().map(item).collect::<Vec<_>>().join(","))
         };
         let mut arguments: Vec<OsString> = vec!["--exit-with-stdin".into()];
         let mut option = |name: &str, value: OsString| arguments.extend([name.into(), value]);
@@ -346,12 +354,12 @@ impl Plan {
             Member::Node(id) => {
                 option("--id", id.to_string().into());
                 option("--data-dir", self.node_dir(id).into());
-                option("--http", self.http(id).to_string().into());
-                option("--raft", self.raft_behind(id).to_string().into());
-                option("--peers", list(&|id| format!("{id}={}", self.raft(id))));
-                option("--http-peers", list(&|id| format!("{id}={}", self.http(id))));
+                option("--http", self.http_address(id).to_string().into());
+                option("--raft", self.raft_listen_address(id).to_string().into());
+                option("--peers", list(&|id| format!("{id}={}", self.raft_address(id))));
+                option("--http-peers", list(&|id| format!("{id}={}", self.http_address(id))));
                 // Nodes that join later learn the addresses of the others from this.
-                option("--advertise", self.raft(id).to_string().into());
+                option("--advertise", self.raft_address(id).to_string().into());
                 if let Some(node) = node_id(id).filter(|_| self.tls) {
                     let files = certs::files(&self.certs_dir(), node);
                     option("--cluster", CLUSTER.into());
@@ -363,8 +371,8 @@ impl Plan {
             }
             Member::Balancer => {
                 option("--listen", self.listen.to_string().into());
-                option("--nodes", list(&|id| self.http(id).to_string()));
-                option("--launcher", self.socket().into());
+                option("--nodes", list(&|id| self.http_address(id).to_string()));
+                option("--launcher", self.socket_path().into());
                 arguments.extend(self.no_api_keys.then(|| "--no-api-keys".into()));
                 arguments.insert(0, "balancer".into());
             }
@@ -389,14 +397,14 @@ fn data_dir_of_example(exe: &Path) -> Option<PathBuf> {
 }
 
 /// The shortest readable form of a path: relative to the current directory, if it is below.
-pub(crate) fn shown(path: &Path) -> String {
+pub(crate) fn display_path(path: &Path) -> String {
     let here = std::env::current_dir().ok();
     let below = here.as_deref().and_then(|here| path.strip_prefix(here).ok());
     below.unwrap_or(path).display().to_string()
 }
 
 /// The address of the page for a browser on this machine.
-pub(crate) fn page_address(listen: SocketAddr) -> String {
+pub(crate) fn page_url(listen: SocketAddr) -> String {
     match listen.ip().is_unspecified() {
         true => format!("http://localhost:{}/", listen.port()),
         false => format!("http://{listen}/"),
@@ -409,11 +417,11 @@ mod tests {
 
     use super::*;
 
-    fn plan(arguments: &[&str]) -> Result<Plan, String> {
-        plan_in(Path::new("d"), arguments)
+    fn parse_plan(arguments: &[&str]) -> Result<Plan, String> {
+        parse_plan_in(Path::new("d"), arguments)
     }
 
-    fn plan_in(dir: &Path, arguments: &[&str]) -> Result<Plan, String> {
+    fn parse_plan_in(dir: &Path, arguments: &[&str]) -> Result<Plan, String> {
         let command = ClusterArgs::augment_args(clap::Command::new("cluster"));
         let dir = dir.to_str().expect("UTF-8");
         let arguments = [&["cluster", "--data-dir", dir], arguments].concat();
@@ -421,121 +429,121 @@ mod tests {
         Plan::new(&ClusterArgs::from_arg_matches(&matches).expect("options are valid"))
     }
 
-    fn flag(plan: &Plan, member: Member, name: &str) -> String {
+    fn flag_value(plan: &Plan, member: Member, name: &str) -> String {
         let arguments = plan.arguments(member);
         let at = arguments.iter().position(|argument| argument == name).expect("it is given");
         arguments[at + 1].to_str().expect("ASCII").to_owned()
     }
 
     #[test]
-    fn the_defaults_are_the_documented_addresses() {
-        let plan = plan(&[]).expect("it can run");
-        assert_eq!(flag(&plan, Member::Balancer, "--listen"), "127.0.0.1:8080");
+    fn default_addresses_match_documentation() {
+        let plan = parse_plan(&[]).expect("it can run");
+        assert_eq!(flag_value(&plan, Member::Balancer, "--listen"), "127.0.0.1:8080");
         let nodes = "127.0.0.1:8081,127.0.0.1:8082,127.0.0.1:8083";
-        assert_eq!(flag(&plan, Member::Balancer, "--nodes"), nodes);
+        assert_eq!(flag_value(&plan, Member::Balancer, "--nodes"), nodes);
         let peers = "1=127.0.0.1:7081,2=127.0.0.1:7082,3=127.0.0.1:7083";
-        assert_eq!(flag(&plan, Member::Node(2), "--peers"), peers);
-        assert_eq!(flag(&plan, Member::Node(2), "--advertise"), "127.0.0.1:7082");
-        assert_eq!(flag(&plan, Member::Node(2), "--http"), "127.0.0.1:8082");
-        assert_eq!(flag(&plan, Member::Node(2), "--data-dir"), "d/node-2");
+        assert_eq!(flag_value(&plan, Member::Node(2), "--peers"), peers);
+        assert_eq!(flag_value(&plan, Member::Node(2), "--advertise"), "127.0.0.1:7082");
+        assert_eq!(flag_value(&plan, Member::Node(2), "--http"), "127.0.0.1:8082");
+        assert_eq!(flag_value(&plan, Member::Node(2), "--data-dir"), "d/node-2");
     }
 
     #[test]
-    fn nodes_talk_through_this_program_unless_told_otherwise() {
-        let direct = plan(&["--direct"]).expect("it can run");
-        assert_eq!(flag(&direct, Member::Node(2), "--raft"), "127.0.0.1:7082");
+    fn nodes_use_relays_unless_direct_is_set() {
+        let direct = parse_plan(&["--direct"]).expect("it can run");
+        assert_eq!(flag_value(&direct, Member::Node(2), "--raft"), "127.0.0.1:7082");
         assert!(direct.relays().is_none());
         if CAN_RELAY {
-            let relayed = plan(&[]).expect("it can run");
-            assert_eq!(flag(&relayed, Member::Node(2), "--raft"), "127.0.0.2:7082");
+            let relayed = parse_plan(&[]).expect("it can run");
+            assert_eq!(flag_value(&relayed, Member::Node(2), "--raft"), "127.0.0.2:7082");
             let relays = relayed.relays().expect("there are relays");
             assert_eq!(relays[1].relay.to_string(), "127.0.0.1:7082");
         }
     }
 
     #[test]
-    fn the_base_port_moves_everything() {
-        let plan = plan(&["--base-port", "9500", "--nodes", "1"]).expect("it can run");
-        assert_eq!(flag(&plan, Member::Balancer, "--listen"), "127.0.0.1:9500");
-        assert_eq!(flag(&plan, Member::Node(1), "--http"), "127.0.0.1:9501");
-        assert_eq!(flag(&plan, Member::Node(1), "--advertise"), "127.0.0.1:8501");
+    fn base_port_shifts_all_ports() {
+        let plan = parse_plan(&["--base-port", "9500", "--nodes", "1"]).expect("it can run");
+        assert_eq!(flag_value(&plan, Member::Balancer, "--listen"), "127.0.0.1:9500");
+        assert_eq!(flag_value(&plan, Member::Node(1), "--http"), "127.0.0.1:9501");
+        assert_eq!(flag_value(&plan, Member::Node(1), "--advertise"), "127.0.0.1:8501");
     }
 
     #[test]
-    fn keys_are_asked_for_everywhere_or_not_at_all() {
-        let keys = plan(&["--api-keys", "k", "--api-key", "s", "--listen", "0.0.0.0:8080"]);
+    fn api_keys_apply_to_all_processes_or_none() {
+        let keys = parse_plan(&["--api-keys", "k", "--api-key", "s", "--listen", "0.0.0.0:8080"]);
         let keys = keys.expect("it can run");
         for member in keys.members() {
-            assert_eq!(flag(&keys, member, "--api-keys"), "k", "{member}");
+            assert_eq!(flag_value(&keys, member, "--api-keys"), "k", "{member}");
         }
         assert_eq!(keys.api_key(), Some("s"));
-        let error = plan(&["--listen", "0.0.0.0:8080"]).expect_err("open to others");
+        let error = parse_plan(&["--listen", "0.0.0.0:8080"]).expect_err("open to others");
         assert!(error.contains("--no-api-keys"), "{error}");
-        let open = plan(&["--listen", "0.0.0.0:8080", "--no-api-keys"]).expect("it can run");
+        let open = parse_plan(&["--listen", "0.0.0.0:8080", "--no-api-keys"]).expect("it can run");
         let is_open = |argument: &OsString| argument == "--no-api-keys";
         assert!(open.arguments(Member::Balancer).iter().any(is_open));
         assert!(!open.arguments(Member::Node(1)).iter().any(is_open), "it listens here only");
     }
 
     #[test]
-    fn certificates_are_made_and_given_to_the_nodes_if_they_are_wanted() {
-        let plain = plan(&[]).expect("it can run");
+    fn tls_flag_creates_and_passes_node_certificates() {
+        let plain = parse_plan(&[]).expect("it can run");
         assert!(!plain.arguments(Member::Node(1)).iter().any(|argument| argument == "--tls-ca"));
         assert_eq!(plain.make_certificates(), Ok(()));
         assert!(!plain.certs_dir().exists());
         let dir = tempfile::tempdir().expect("a directory");
-        let plan = plan_in(dir.path(), &["--tls"]).expect("it can run");
+        let plan = parse_plan_in(dir.path(), &["--tls"]).expect("it can run");
         for _start in 1..=2 {
             assert_eq!(plan.make_certificates(), Ok(()));
             for option in ["--tls-ca", "--tls-cert", "--tls-key"] {
-                let file = flag(&plan, Member::Node(3), option);
+                let file = flag_value(&plan, Member::Node(3), option);
                 assert!(Path::new(&file).exists(), "{file}");
             }
         }
     }
 
     #[test]
-    fn the_balancer_may_not_take_a_nodes_port() {
-        let error = plan(&["--listen", "127.0.0.1:8083"]).expect_err("a clash");
+    fn balancer_on_node_port_is_rejected() {
+        let error = parse_plan(&["--listen", "127.0.0.1:8083"]).expect_err("a clash");
         assert!(error.contains("node 3") && error.contains("--base-port"), "{error}");
     }
 
     #[test]
-    fn data_is_kept_below_the_target_directory() {
+    fn example_data_dir_is_under_target() {
         let exe = Path::new("/repo/target/release/examples/cluster");
         assert_eq!(data_dir_of_example(exe), Some("/repo/target/cluster-data".into()));
         assert_eq!(data_dir_of_example(Path::new("/usr/bin/cluster")), None);
     }
 
     #[test]
-    fn data_of_a_cluster_of_another_size_is_refused() {
+    fn data_dir_of_different_cluster_size_is_rejected() {
         let dir = tempfile::tempdir().expect("a directory");
-        let plan = |nodes| plan_in(dir.path(), &["--nodes", nodes]).expect("it can run");
+        let plan = |nodes| parse_plan_in(dir.path(), &["--nodes", nodes]).expect("it can run");
         for _start in 1..=2 {
-            plan("3").claim_data_dir().expect("it can run");
+            plan("3").lock_data_dir().expect("it can run");
         }
-        let error = plan("5").claim_data_dir().expect_err("another size");
+        let error = plan("5").lock_data_dir().expect_err("another size");
         assert!(error.contains("--nodes 3"), "{error}");
     }
 
     #[test]
-    fn a_second_launcher_is_told_at_once_where_the_first_one_is() {
+    fn second_launcher_fails_with_url_of_first() {
         let dir = tempfile::tempdir().expect("a directory");
-        let plan = |port| plan_in(dir.path(), &["--base-port", port]).expect("it can run");
-        let first = plan("9500").claim_data_dir().expect("nobody is there");
+        let plan = |port| parse_plan_in(dir.path(), &["--base-port", port]).expect("it can run");
+        let first = plan("9500").lock_data_dir().expect("nobody is there");
         for base_port in ["9500", "9600"] {
             let error = plan(base_port).check().expect_err("it is in use");
             assert!(error.contains("http://127.0.0.1:9500/"), "{error}");
         }
         drop(first);
-        plan("9600").claim_data_dir().expect("the first one has ended");
+        plan("9600").lock_data_dir().expect("the first one has ended");
     }
 
     #[test]
-    fn a_port_in_use_is_named_with_what_to_do() {
+    fn port_in_use_error_names_process_and_flag() {
         let taken = TcpListener::bind(loopback(0)).expect("a port");
         let address = taken.local_addr().expect("an address").to_string();
-        let error = plan(&["--listen", &address]).and_then(|plan| plan.check_ports());
+        let error = parse_plan(&["--listen", &address]).and_then(|plan| plan.check_ports());
         let error = error.expect_err("the port is taken");
         assert!(error.contains("the balancer") && error.contains("--listen"), "{error}");
     }

@@ -57,7 +57,7 @@ impl Process {
         let pid = child.id().ok_or_else(|| io::Error::other("the child has no pid"))?;
         let (orders, received) = mpsc::channel(ORDERS_MAX);
         let process = Self { pid, started: Instant::now(), log_start, is_paused: false, orders };
-        Ok((process, live(child, pid, received)))
+        Ok((process, supervise(child, pid, received)))
     }
 
     /// Sends a signal, unless the child has ended.
@@ -70,7 +70,7 @@ impl Process {
 
 /// Waits for the end of the child and passes signals on. Only this task sends signals and reaps the
 /// child, so a signal cannot reach another process with the same pid.
-async fn live(
+async fn supervise(
     mut child: Child,
     pid: u32,
     mut orders: mpsc::Receiver<Signal>,
@@ -91,12 +91,12 @@ async fn live(
 
 /// Whether the process refused to run. Then a restart is useless until an operator has fixed the
 /// cause.
-pub(crate) fn has_refused(status: &io::Result<ExitStatus>) -> bool {
+pub(crate) fn refused_to_run(status: &io::Result<ExitStatus>) -> bool {
     status.as_ref().is_ok_and(|status| status.code() == Some(3))
 }
 
 /// Describes how a child ended, in words that follow its name.
-pub(crate) fn describe_end(status: &io::Result<ExitStatus>) -> String {
+pub(crate) fn describe_exit(status: &io::Result<ExitStatus>) -> String {
     let status = match status {
         Ok(status) => status,
         Err(error) => return format!("cannot be watched any more: {error}"),
@@ -114,7 +114,7 @@ pub(crate) fn describe_end(status: &io::Result<ExitStatus>) -> String {
 
 /// The last line of a log, after the offset `start`, that contains `about`: a child that fails or
 /// is refused writes the reason there.
-pub(crate) fn last_line(log: &Path, start: u64, about: &str) -> Option<String> {
+pub(crate) fn last_matching_line(log: &Path, start: u64, about: &str) -> Option<String> {
     let mut file = File::open(log).ok()?;
     let length = file.metadata().ok()?.len();
     file.seek(SeekFrom::Start(length.saturating_sub(LOG_TAIL_BYTES).max(start))).ok()?;

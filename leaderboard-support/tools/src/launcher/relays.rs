@@ -40,14 +40,14 @@ const LISTENS: &str = "0A";
 
 /// The state that decides whether connections are relayed.
 #[derive(Clone, Debug, Default)]
-struct Nodes {
+struct RelayState {
     cut: BTreeSet<u16>,
     pids: BTreeMap<u16, u32>,
 }
 
 /// A relay: its own address, and the address at which its node listens.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct End {
+pub(crate) struct RelayRoute {
     pub(crate) node: u16,
     pub(crate) relay: SocketAddr,
     pub(crate) listens: SocketAddr,
@@ -56,31 +56,31 @@ pub(crate) struct End {
 /// All relays. They run until this is dropped.
 #[derive(Debug)]
 pub(crate) struct Relays {
-    nodes: watch::Sender<Nodes>,
+    nodes: watch::Sender<RelayState>,
     _relays: JoinSet<()>,
 }
 
 impl Relays {
-    pub(crate) async fn start(ends: impl IntoIterator<Item = End>) -> io::Result<Self> {
+    pub(crate) async fn start(ends: impl IntoIterator<Item = RelayRoute>) -> io::Result<Self> {
         let nodes = watch::Sender::default();
         let mut relays = JoinSet::new();
         for end in ends {
             let listener = TcpListener::bind(end.relay).await?;
-            let end = End { relay: listener.local_addr()?, ..end };
-            relays.spawn(relay(end, listener, nodes.subscribe()));
+            let end = RelayRoute { relay: listener.local_addr()?, ..end };
+            relays.spawn(run_relay(end, listener, nodes.subscribe()));
         }
         Ok(Self { nodes, _relays: relays })
     }
 
     /// Records the process of a node.
-    pub(crate) fn runs(&self, node: u16, pid: u32) {
+    pub(crate) fn set_pid(&self, node: u16, pid: u32) {
         self.nodes.send_modify(|nodes| {
             nodes.pids.insert(node, pid);
         });
     }
 
     /// Cuts a node off from the others, or connects it again.
-    pub(crate) fn cut(&self, node: u16, is_cut: bool) {
+    pub(crate) fn set_partitioned(&self, node: u16, is_cut: bool) {
         self.nodes.send_modify(|nodes| {
             if is_cut {
                 nodes.cut.insert(node);
@@ -90,27 +90,27 @@ impl Relays {
         });
     }
 
-    pub(crate) fn is_cut(&self, node: u16) -> bool {
+    pub(crate) fn is_partitioned(&self, node: u16) -> bool {
         self.nodes.borrow().cut.contains(&node)
     }
 }
 
-async fn relay(end: End, mut listener: TcpListener, nodes: watch::Receiver<Nodes>) {
+async fn run_relay(end: RelayRoute, mut listener: TcpListener, nodes: watch::Receiver<RelayState>) {
     let mut calls = JoinSet::new();
     loop {
         tokio::select! {
             accepted = listener.accept() => match accepted {
                 Ok((stream, from)) if calls.len() < CALLS_MAX => {
-                    calls.spawn(carry(stream, Call { end, from, caller: None }, nodes.clone()));
+                    calls.spawn(relay_connection(stream, RelayedConnection { end, from, caller: None }, nodes.clone()));
                 }
                 Ok(_) => {}
                 Err(_) => sleep(ACCEPT_PAUSE).await,
             },
             ended = calls.join_next(), if !calls.is_empty() => {
                 // The node may have come back since.
-                if let Some(Ok(Ended::Nobody)) = ended && !is_listening(end.listens) {
+                if let Some(Ok(CloseReason::NodeDown)) = ended && !is_listening(end.listens) {
                     drop(listener);
-                    listener = listen_again(end).await;
+                    listener = rebind_when_node_listens(end).await;
                 }
             }
         }
@@ -118,7 +118,7 @@ async fn relay(end: End, mut listener: TcpListener, nodes: watch::Receiver<Nodes
 }
 
 /// Waits until the node listens, then opens its relay again.
-async fn listen_again(end: End) -> TcpListener {
+async fn rebind_when_node_listens(end: RelayRoute) -> TcpListener {
     loop {
         if is_listening(end.listens)
             && let Ok(listener) = TcpListener::bind(end.relay).await
@@ -131,46 +131,53 @@ async fn listen_again(end: End) -> TcpListener {
 
 /// Why a connection has ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Ended {
+enum CloseReason {
     /// One of the two nodes has closed it, or is cut off.
-    Call,
+    Closed,
     /// The receiving node does not run.
-    Nobody,
+    NodeDown,
 }
 
 /// A connection from one node to another.
 #[derive(Debug)]
-struct Call {
-    end: End,
+struct RelayedConnection {
+    end: RelayRoute,
     from: SocketAddr,
     /// The calling node, once it is known. Nodes that this launcher has not started stay unknown.
     caller: Option<u16>,
 }
 
-impl Call {
+impl RelayedConnection {
     /// Whether one of the two nodes is cut off.
-    async fn is_cut(&mut self, nodes: &Nodes) -> bool {
+    async fn is_partitioned(&mut self, nodes: &RelayState) -> bool {
         if nodes.cut.is_empty() {
             return false;
         }
         if self.caller.is_none() {
             let (from, to, pids) = (self.from, self.end.relay, nodes.pids.clone());
-            self.caller = spawn_blocking(move || caller(from, to, &pids)).await.ok().flatten();
+            self.caller =
+                spawn_blocking(move || find_source_node(from, to, &pids)).await.ok().flatten();
         }
         [Some(self.end.node), self.caller].into_iter().flatten().any(|id| nodes.cut.contains(&id))
     }
 }
 
 /// Relays data until one side closes the connection, and only while neither node is cut off.
-async fn carry(mut stream: TcpStream, mut call: Call, mut nodes: watch::Receiver<Nodes>) -> Ended {
+async fn relay_connection(
+    mut stream: TcpStream,
+    mut call: RelayedConnection,
+    mut nodes: watch::Receiver<RelayState>,
+) -> CloseReason {
     let now = nodes.borrow_and_update().clone();
-    if call.is_cut(&now).await {
-        return Ended::Call; // The calling node will try again.
+    if call.is_partitioned(&now).await {
+        return CloseReason::Closed; // The calling node will try again.
     }
     let mut node = match TcpStream::connect(call.end.listens).await {
         Ok(node) => node,
-        Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => return Ended::Nobody,
-        Err(_) => return Ended::Call,
+        Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => {
+            return CloseReason::NodeDown;
+        }
+        Err(_) => return CloseReason::Closed,
     };
     // Without Nagle's algorithm, as between the nodes themselves. A failure here only makes it
     // slower.
@@ -178,17 +185,17 @@ async fn carry(mut stream: TcpStream, mut call: Call, mut nodes: watch::Receiver
     let mut carrying = pin!(copy_bidirectional(&mut stream, &mut node));
     loop {
         let now = nodes.borrow_and_update().clone();
-        let is_cut = call.is_cut(&now).await;
+        let is_cut = call.is_partitioned(&now).await;
         tokio::select! {
-            _ = &mut carrying, if !is_cut => return Ended::Call,
-            changed = nodes.changed() => if changed.is_err() { return Ended::Call },
+            _ = &mut carrying, if !is_cut => return CloseReason::Closed,
+            changed = nodes.changed() => if changed.is_err() { return CloseReason::Closed },
         }
     }
 }
 
 /// Which of these processes has opened the connection from `from` to `to`.
-fn caller(from: SocketAddr, to: SocketAddr, pids: &BTreeMap<u16, u32>) -> Option<u16> {
-    let (from, to) = (as_listed(from)?, as_listed(to)?);
+fn find_source_node(from: SocketAddr, to: SocketAddr, pids: &BTreeMap<u16, u32>) -> Option<u16> {
+    let (from, to) = (proc_net_address(from)?, proc_net_address(to)?);
     let sockets = std::fs::read_to_string(SOCKETS).ok()?;
     let inode = sockets.lines().find_map(|line| {
         let fields: Vec<&str> = line.split_ascii_whitespace().collect();
@@ -208,7 +215,8 @@ fn caller(from: SocketAddr, to: SocketAddr, pids: &BTreeMap<u16, u32>) -> Option
 /// Whether any process listens at this address. The kernel lists listening sockets first; reading
 /// tens of thousands of others would hold up all relays.
 fn is_listening(address: SocketAddr) -> bool {
-    let (Some(address), Ok(sockets)) = (as_listed(address), std::fs::File::open(SOCKETS)) else {
+    let (Some(address), Ok(sockets)) = (proc_net_address(address), std::fs::File::open(SOCKETS))
+    else {
         return false;
     };
     let lines = io::BufReader::new(sockets).lines().skip(1).map_while(Result::ok);
@@ -218,7 +226,7 @@ fn is_listening(address: SocketAddr) -> bool {
 }
 
 /// The address in the format of the kernel's list: the bytes of the IP address as a native number.
-fn as_listed(address: SocketAddr) -> Option<String> {
+fn proc_net_address(address: SocketAddr) -> Option<String> {
     let IpAddr::V4(ip) = address.ip() else { return None };
     Some(format!("{:08X}:{:04X}", u32::from_ne_bytes(ip.octets()), address.port()))
 }
@@ -232,10 +240,10 @@ mod tests {
     use super::*;
 
     /// Longer than any step of these tests takes.
-    const PATIENCE: Duration = Duration::from_secs(20);
+    const TEST_TIMEOUT: Duration = Duration::from_secs(20);
 
     /// An echo server as node 1, and a connection to it from this process, which is node 2.
-    async fn relayed() -> (Relays, TcpStream) {
+    async fn connect_via_relay() -> (Relays, TcpStream) {
         let any = SocketAddr::from(([127, 0, 0, 1], 0));
         let node = TcpListener::bind(any).await.unwrap();
         let listens = node.local_addr().unwrap();
@@ -248,64 +256,65 @@ mod tests {
             }
         });
         let relay = TcpListener::bind(any).await.unwrap().local_addr().unwrap();
-        let relays = Relays::start([End { node: 1, relay, listens }]).await.unwrap();
-        relays.runs(2, std::process::id());
+        let relays = Relays::start([RelayRoute { node: 1, relay, listens }]).await.unwrap();
+        relays.set_pid(2, std::process::id());
         (relays, TcpStream::connect(relay).await.unwrap())
     }
 
-    async fn hears_back(call: &mut TcpStream) -> bool {
+    async fn echo_succeeds(call: &mut TcpStream) -> bool {
         call.write_all(b"?").await.unwrap();
-        timeout(PATIENCE, call.read_exact(&mut [0])).await.is_ok_and(|read| read.is_ok())
+        timeout(TEST_TIMEOUT, call.read_exact(&mut [0])).await.is_ok_and(|read| read.is_ok())
     }
 
     #[tokio::test]
-    async fn whoever_is_cut_off_neither_hears_nor_is_heard_until_it_is_connected_again() {
+    async fn partition_blocks_traffic_until_healed() {
         for cut in [1, 2] {
-            let (relays, mut call) = relayed().await;
-            assert!(hears_back(&mut call).await);
-            relays.cut(cut, true);
-            assert!(relays.is_cut(cut));
+            let (relays, mut call) = connect_via_relay().await;
+            assert!(echo_succeeds(&mut call).await);
+            relays.set_partitioned(cut, true);
+            assert!(relays.is_partitioned(cut));
             // A new connection ends without an answer, which shows that the cut has taken effect.
             let mut other = TcpStream::connect(call.peer_addr().unwrap()).await.unwrap();
-            let ended = timeout(PATIENCE, other.read(&mut [0])).await.expect("it is hung up on");
+            let ended =
+                timeout(TEST_TIMEOUT, other.read(&mut [0])).await.expect("it is hung up on");
             assert!(!ended.is_ok_and(|bytes| bytes > 0));
             call.write_all(b"!").await.unwrap();
             // This takes longer than an echo, as the other connection shows.
-            let (_others, mut other) = relayed().await;
+            let (_others, mut other) = connect_via_relay().await;
             for _ in 0..10 {
-                assert!(hears_back(&mut other).await);
+                assert!(echo_succeeds(&mut other).await);
             }
             assert!(call.try_read(&mut [0]).is_err(), "nothing comes back from {cut}");
-            relays.cut(cut, false);
+            relays.set_partitioned(cut, false);
             let mut late = [0];
-            timeout(PATIENCE, call.read_exact(&mut late)).await.unwrap().unwrap();
+            timeout(TEST_TIMEOUT, call.read_exact(&mut late)).await.unwrap().unwrap();
             assert_eq!(&late, b"!");
-            assert!(hears_back(&mut call).await);
+            assert!(echo_succeeds(&mut call).await);
         }
     }
 
     #[tokio::test]
-    async fn a_relay_listens_only_while_its_node_does() {
+    async fn relay_listens_only_while_node_listens() {
         let any = SocketAddr::from(([127, 0, 0, 1], 0));
         let node = TcpListener::bind(any).await.unwrap();
         let listens = node.local_addr().unwrap();
         let relay = TcpListener::bind(any).await.unwrap().local_addr().unwrap();
-        let _relays = Relays::start([End { node: 1, relay, listens }]).await.unwrap();
+        let _relays = Relays::start([RelayRoute { node: 1, relay, listens }]).await.unwrap();
         drop(node);
         let until = async |listens| {
             while TcpStream::connect(relay).await.is_ok() != listens {
                 sleep(LOOK_PAUSE).await;
             }
         };
-        timeout(PATIENCE, until(false)).await.expect("nobody answers for who is not there");
+        timeout(TEST_TIMEOUT, until(false)).await.expect("nobody answers for who is not there");
         let _node = TcpListener::bind(listens).await.unwrap();
-        timeout(PATIENCE, until(true)).await.expect("the node is back, and can be called");
+        timeout(TEST_TIMEOUT, until(true)).await.expect("the node is back, and can be called");
     }
 
     #[tokio::test]
-    async fn others_are_not_concerned() {
-        let (relays, mut call) = relayed().await;
-        relays.cut(3, true);
-        assert!(hears_back(&mut call).await);
+    async fn partition_does_not_affect_other_nodes() {
+        let (relays, mut call) = connect_via_relay().await;
+        relays.set_partitioned(3, true);
+        assert!(echo_succeeds(&mut call).await);
     }
 }

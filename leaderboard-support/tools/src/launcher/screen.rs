@@ -5,9 +5,9 @@ use std::io::{self, IsTerminal, Write};
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
-use super::load::Score;
+use super::load::LoadStats;
 use super::observer::NodeView;
-use super::plan::{Member, page_address};
+use super::plan::{Member, page_url};
 
 /// The status of a node at one moment.
 #[derive(Debug)]
@@ -32,7 +32,7 @@ pub(crate) struct Screen {
 
 /// The style of a text.
 #[derive(Clone, Copy, Debug)]
-enum Look {
+enum Style {
     Plain,
     Bold,
     Dim,
@@ -41,8 +41,8 @@ enum Look {
     Busy,
 }
 
-impl Look {
-    fn code(self) -> &'static str {
+impl Style {
+    fn ansi_code(self) -> &'static str {
         match self {
             Self::Plain => "0",
             Self::Bold => "1",
@@ -55,16 +55,16 @@ impl Look {
 }
 
 /// A text with a style.
-struct Painted<'a, T> {
+struct Styled<'a, T> {
     text: T,
-    look: Look,
+    look: Style,
     screen: &'a Screen,
 }
 
-impl<T: Display> Display for Painted<'_, T> {
+impl<T: Display> Display for Styled<'_, T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.screen.colours {
-            write!(f, "\x1b[{}m{}\x1b[0m", self.look.code(), self.text)
+            write!(f, "\x1b[{}m{}\x1b[0m", self.look.ansi_code(), self.text)
         } else {
             self.text.fmt(f)
         }
@@ -80,23 +80,23 @@ impl Screen {
         Self { colours, started: Instant::now() }
     }
 
-    fn paint<T>(&self, look: Look, text: T) -> Painted<'_, T> {
-        Painted { text, look, screen: self }
+    fn styled<T>(&self, look: Style, text: T) -> Styled<'_, T> {
+        Styled { text, look, screen: self }
     }
 
     /// Prints a line. If the output is closed, the cluster runs on.
-    fn line(&self, text: impl Display) {
+    fn print_line(&self, text: impl Display) {
         let _ = writeln!(io::stdout(), "{text}");
     }
 
     /// Prints an event with its time.
-    fn event(&self, look: Look, mark: &str, text: impl Display) {
+    fn print_event(&self, look: Style, mark: &str, text: impl Display) {
         let since = self.started.elapsed().as_secs_f64();
-        let time = self.paint(Look::Dim, format!("{since:>8.1} s"));
-        self.line(format_args!("{time}  {}  {text}", self.paint(look, mark)));
+        let time = self.styled(Style::Dim, format!("{since:>8.1} s"));
+        self.print_line(format_args!("{time}  {}  {text}", self.styled(look, mark)));
     }
 
-    pub(crate) fn introduce(
+    pub(crate) fn print_banner(
         &self,
         rows: &[NodeRow],
         listen: SocketAddr,
@@ -107,42 +107,43 @@ impl Screen {
         let mut table = vec![title.to_vec()];
         for row in rows {
             let (http, raft) = (row.http.to_string(), row.raft.to_string());
-            table.push(vec![row.id.to_string(), pid(row.pid), http, raft, row.data.clone()]);
+            table.push(vec![row.id.to_string(), format_pid(row.pid), http, raft, row.data.clone()]);
         }
         let (none, logs) = ("–".to_owned(), format!("logs in {data_dir}"));
-        table.push(vec!["balancer".into(), pid(balancer), listen.to_string(), none, logs]);
-        self.line("");
-        self.table(&table);
-        let page = self.paint(Look::Bold, page_address(listen));
-        self.line(format_args!("\n  Page  {page}"));
-        self.help();
-        self.line("");
+        table.push(vec!["balancer".into(), format_pid(balancer), listen.to_string(), none, logs]);
+        self.print_line("");
+        self.print_table(&table);
+        let page = self.styled(Style::Bold, page_url(listen));
+        self.print_line(format_args!("\n  Page  {page}"));
+        self.print_help();
+        self.print_line("");
     }
 
-    pub(crate) fn help(&self) {
+    pub(crate) fn print_help(&self) {
         let keys = [
             &[("k 2", "kill node 2"), ("p 2", "pause it"), ("c 2", "cut it off")][..],
             &[("r 2", "restart it"), ("l", "write scores, and count them")][..],
             &[("s", "status"), ("h", "help"), ("q", "quit")][..],
         ];
-        let separator = self.paint(Look::Dim, " · ").to_string();
+        let separator = self.styled(Style::Dim, " · ").to_string();
         for (at, keys) in keys.iter().enumerate() {
             let keys: Vec<String> = keys
                 .iter()
-                .map(|(key, what)| format!("{} {what}", self.paint(Look::Bold, key)))
+                .map(|(key, what)| format!("{} {what}", self.styled(Style::Bold, key)))
                 .collect();
             let title = if at == 0 { "Keys" } else { "" };
-            self.line(format_args!("  {title:4}  {}", keys.join(&separator)));
+            self.print_line(format_args!("  {title:4}  {}", keys.join(&separator)));
         }
         let note = "each with Enter; p, c and l again undo it; b is the balancer";
-        self.line(format_args!("        {}", self.paint(Look::Dim, note)));
+        self.print_line(format_args!("        {}", self.styled(Style::Dim, note)));
     }
 
-    pub(crate) fn status(&self, rows: &[NodeRow]) {
+    pub(crate) fn print_status(&self, rows: &[NodeRow]) {
         let title = ["node", "pid", "up", "role", "term", "leader", "commit", "applied"];
         let mut table = vec![title.map(str::to_owned).to_vec()];
         for row in rows {
-            let mut cells = vec![row.id.to_string(), pid(row.pid), up(row.up_for)];
+            let mut cells =
+                vec![row.id.to_string(), format_pid(row.pid), format_uptime(row.up_for)];
             match (&row.view, row.pid) {
                 (Some(view), _) => cells.extend([
                     view.role.to_ascii_lowercase(),
@@ -160,13 +161,13 @@ impl Screen {
             }
             table.push(cells);
         }
-        self.line("");
-        self.table(&table);
-        self.line("");
+        self.print_line("");
+        self.print_table(&table);
+        self.print_line("");
     }
 
     /// Prints rows in columns; the first is the title.
-    fn table(&self, rows: &[Vec<String>]) {
+    fn print_table(&self, rows: &[Vec<String>]) {
         let columns = rows.iter().map(Vec::len).max().unwrap_or(0);
         let width = |column: usize| {
             rows.iter().filter_map(|row| row.get(column)).map(|cell| cell.chars().count()).max()
@@ -178,105 +179,115 @@ impl Screen {
                 .zip(&widths)
                 .map(|(cell, width)| format!("{cell:<width$}", width = *width))
                 .collect();
-            let look = if index == 0 { Look::Dim } else { Look::Plain };
-            self.line(format_args!("  {}", self.paint(look, cells.join("   ").trim_end())));
+            let look = if index == 0 { Style::Dim } else { Style::Plain };
+            self.print_line(format_args!("  {}", self.styled(look, cells.join("   ").trim_end())));
         }
     }
 
-    pub(crate) fn elected(&self, node: u16, term: u64, gap: Option<Duration>) {
-        let gap = gap.map(|gap| format!(", {} after the last leader was lost", seconds(gap)));
+    pub(crate) fn print_elected(&self, node: u16, term: u64, gap: Option<Duration>) {
+        let gap =
+            gap.map(|gap| format!(", {} after the last leader was lost", format_seconds(gap)));
         let text = format!("node {node} leads in term {term}{}", gap.unwrap_or_default());
-        self.event(Look::Good, "★", text);
+        self.print_event(Style::Good, "★", text);
     }
 
-    pub(crate) fn caught_up(&self, node: u16, applied: u64, took: Duration) {
-        let text = format!("node {node} has recovered: entry {applied} applied, {}", seconds(took));
-        self.event(Look::Good, "✓", format_args!("{text} after its start"));
+    pub(crate) fn print_caught_up(&self, node: u16, applied: u64, took: Duration) {
+        let text =
+            format!("node {node} has recovered: entry {applied} applied, {}", format_seconds(took));
+        self.print_event(Style::Good, "✓", format_args!("{text} after its start"));
     }
 
-    pub(crate) fn restarted(&self, member: Member, pid: u32) {
-        self.event(Look::Busy, "↻", format_args!("{member} restarted as pid {pid}"));
+    pub(crate) fn print_restarted(&self, member: Member, pid: u32) {
+        self.print_event(Style::Busy, "↻", format_args!("{member} restarted as pid {pid}"));
     }
 
     /// Prints that a process has refused to run. Its own message follows and says what to do.
-    pub(crate) fn refused(&self, words: &str) {
-        self.event(Look::Bad, "✗", words);
+    pub(crate) fn print_refused_start(&self, words: &str) {
+        self.print_event(Style::Bad, "✗", words);
     }
 
     /// Prints that a process has ended, and how to restart it if it does not restart on its own.
-    pub(crate) fn ended(&self, words: &str, key: Option<&str>) {
+    pub(crate) fn print_exited(&self, words: &str, key: Option<&str>) {
         match key {
-            Some(key) => self.undone_by(words, "restart it", &format!("r {key}")),
-            None => self.event(Look::Busy, "■", words),
+            Some(key) => self.print_with_undo_hint(words, "restart it", &format!("r {key}")),
+            None => self.print_event(Style::Busy, "■", words),
         }
     }
 
     /// Prints that a node was killed, paused or cut off, whether it was the leader, and how to undo
     /// it.
-    pub(crate) fn harmed(&self, words: &str, led: bool, key: &str) {
+    pub(crate) fn print_fault(&self, words: &str, led: bool, key: &str) {
         let leader = if led { "; it was the leader" } else { "" };
-        self.undone_by(&format!("{words}{leader}"), "undo it", key);
+        self.print_with_undo_hint(&format!("{words}{leader}"), "undo it", key);
     }
 
-    fn undone_by(&self, words: &str, advice: &str, key: &str) {
-        let key = self.paint(Look::Bold, key);
-        self.event(Look::Bad, "✗", format_args!("{words} – {advice}: {key} + Enter"));
+    fn print_with_undo_hint(&self, words: &str, advice: &str, key: &str) {
+        let key = self.styled(Style::Bold, key);
+        self.print_event(Style::Bad, "✗", format_args!("{words} – {advice}: {key} + Enter"));
     }
 
-    pub(crate) fn mended(&self, words: &str) {
-        self.event(Look::Busy, "↻", words);
+    pub(crate) fn print_healed(&self, words: &str) {
+        self.print_event(Style::Busy, "↻", words);
     }
 
     /// Prints the counts of the load generator.
-    pub(crate) fn load(&self, score: &Score) {
-        let Score { acknowledged, lost, doubled, longest_gap_ms, .. } = *score;
+    pub(crate) fn print_load_stats(&self, score: &LoadStats) {
+        let LoadStats { acknowledged, lost, doubled, longest_gap_ms, .. } = *score;
         if score.is_on && acknowledged == 0 {
-            return self.event(Look::Busy, "✎", "scores are written; s tells what became of them");
+            return self.print_event(
+                Style::Busy,
+                "✎",
+                "scores are written; s tells what became of them",
+            );
         }
-        let look = if lost + doubled == 0 { Look::Good } else { Look::Bad };
+        let look = if lost + doubled == 0 { Style::Good } else { Style::Bad };
         let words = format!("{acknowledged} scores acknowledged, {lost} lost, {doubled} doubled");
-        self.event(look, "✎", format_args!("{words}; longest gap {longest_gap_ms} ms"));
+        self.print_event(look, "✎", format_args!("{words}; longest gap {longest_gap_ms} ms"));
     }
 
     /// Prints that a node runs but finds no leader.
-    pub(crate) fn left_out(&self, node: u16) {
+    pub(crate) fn print_leaderless(&self, node: u16) {
         let text = format!("node {node} runs, but finds no leader: the others may refuse it");
-        self.event(Look::Bad, "✗", text);
+        self.print_event(Style::Bad, "✗", text);
     }
 
     /// Prints the reason from the log of a process, if there is one.
-    pub(crate) fn reason(&self, last_line: Option<&str>, log: &str) {
+    pub(crate) fn print_reason(&self, last_line: Option<&str>, log: &str) {
         let line = last_line.unwrap_or("its log does not say why");
-        self.line(format_args!("               {line}"));
-        self.line(format_args!(
+        self.print_line(format_args!("               {line}"));
+        self.print_line(format_args!(
             "               {}",
-            self.paint(Look::Dim, format!("more in {log}"))
+            self.styled(Style::Dim, format!("more in {log}"))
         ));
     }
 
-    pub(crate) fn hint(&self, text: &str) {
-        self.event(Look::Dim, "·", text);
+    pub(crate) fn print_hint(&self, text: &str) {
+        self.print_event(Style::Dim, "·", text);
     }
 
-    pub(crate) fn stopping(&self) {
+    pub(crate) fn print_stopping(&self) {
         // A terminal has just echoed ^C without a line break.
-        self.line("");
-        self.event(Look::Busy, "■", "stopping; once more kills what is left");
+        self.print_line("");
+        self.print_event(Style::Busy, "■", "stopping; once more kills what is left");
     }
 
-    pub(crate) fn stopped(&self, data_dir: &str) {
-        self.event(Look::Good, "✓", format_args!("all stopped; the data stays in {data_dir}"));
+    pub(crate) fn print_stopped(&self, data_dir: &str) {
+        self.print_event(
+            Style::Good,
+            "✓",
+            format_args!("all stopped; the data stays in {data_dir}"),
+        );
     }
 }
 
-fn pid(pid: Option<u32>) -> String {
+fn format_pid(pid: Option<u32>) -> String {
     pid.map_or_else(|| "–".to_owned(), |pid| pid.to_string())
 }
 
-fn up(up_for: Option<Duration>) -> String {
+fn format_uptime(up_for: Option<Duration>) -> String {
     up_for.map_or_else(|| "–".to_owned(), |up_for| format!("{} s", up_for.as_secs()))
 }
 
-fn seconds(duration: Duration) -> String {
+fn format_seconds(duration: Duration) -> String {
     format!("{:.2} s", duration.as_secs_f64())
 }

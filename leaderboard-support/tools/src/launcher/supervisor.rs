@@ -13,30 +13,30 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::{MissedTickBehavior, interval, sleep};
 
-use super::commands::{Command, read_commands};
+use super::commands::{Command, spawn_stdin_reader};
 use super::control_socket::{self, PageRequest};
-use super::load::Load;
-use super::observer::{NodeView, Observation, Observer, Questioner};
-use super::plan::{Member, Plan, shown};
-use super::process::{Process, describe_end, has_refused, last_line};
+use super::load::LoadGenerator;
+use super::observer::{NodeView, Observation, Observer, StatusClient};
+use super::plan::{Member, Plan, display_path};
+use super::process::{Process, describe_exit, last_matching_line, refused_to_run};
 use super::relays::Relays;
 use super::screen::{NodeRow, Screen};
 use crate::exit::{FAILED, Failure};
 
-mod orders;
+mod admin;
 
 /// How often each node is asked for its status.
 const ASK_INTERVAL: Duration = Duration::from_millis(150);
 
 /// How long the balancer, and then the nodes, may take to stop before they are killed.
-const BALANCER_PATIENCE: Duration = Duration::from_secs(3);
-const NODES_PATIENCE: Duration = Duration::from_secs(10);
+const BALANCER_STOP_TIMEOUT: Duration = Duration::from_secs(3);
+const NODES_STOP_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The time limit for checking the last scores.
-const LOAD_PATIENCE: Duration = Duration::from_secs(2);
+const LOAD_CHECK_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The time limit for a killed process to end.
-const KILL_PATIENCE: Duration = Duration::from_secs(5);
+const KILL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The exit code after a second request to stop, such as Ctrl-C.
 const INTERRUPTED: u8 = 130;
@@ -45,7 +45,7 @@ const INTERRUPTED: u8 = 130;
 pub(super) async fn run(plan: &Plan) -> Result<(), Failure> {
     let cannot_start = |error| failure(format!("cannot start: {error}"));
     let exe = std::env::current_exe().map_err(cannot_start)?;
-    let mut stop_requests = StopRequests::listen().map_err(cannot_start)?;
+    let mut stop_requests = StopSignals::listen().map_err(cannot_start)?;
     let relays = match plan.relays() {
         None => None,
         Some(ends) => Some(Relays::start(ends).await.map_err(|error| {
@@ -55,8 +55,8 @@ pub(super) async fn run(plan: &Plan) -> Result<(), Failure> {
     let mut launcher = Launcher::new(plan, exe, relays);
     let ended = match launcher.start_all() {
         Ok(()) => {
-            launcher.introduce();
-            launcher.react(&mut stop_requests).await
+            launcher.print_banner();
+            launcher.run_event_loop(&mut stop_requests).await
         }
         Err(error) => Err(failure(error)),
     };
@@ -68,13 +68,13 @@ fn failure(message: String) -> Failure {
 }
 
 /// Ctrl-C, SIGTERM, and the end of the terminal.
-struct StopRequests {
+struct StopSignals {
     interrupt: unix::Signal,
     terminate: unix::Signal,
     hangup: unix::Signal,
 }
 
-impl StopRequests {
+impl StopSignals {
     fn listen() -> io::Result<Self> {
         Ok(Self {
             interrupt: unix::signal(SignalKind::interrupt())?,
@@ -99,7 +99,7 @@ struct Launcher<'a> {
     running: BTreeMap<Member, Process>,
     /// The futures that wait for the end of each process.
     lives: JoinSet<(Member, io::Result<ExitStatus>)>,
-    questioner: Questioner,
+    questioner: StatusClient,
     /// Status requests that are under way, at most one for each node.
     questions: JoinSet<(u16, u32, Option<NodeView>)>,
     asked: BTreeSet<u16>,
@@ -110,7 +110,7 @@ struct Launcher<'a> {
     dying: BTreeMap<Member, bool>,
     /// The relays between the nodes, unless they connect directly.
     relays: Option<Relays>,
-    load: Load,
+    load: LoadGenerator,
 }
 
 impl<'a> Launcher<'a> {
@@ -121,14 +121,14 @@ impl<'a> Launcher<'a> {
             exe,
             running: BTreeMap::new(),
             lives: JoinSet::new(),
-            questioner: Questioner::new(plan.api_key()),
+            questioner: StatusClient::new(plan.api_key()),
             questions: JoinSet::new(),
             asked: BTreeSet::new(),
             observer: Observer::default(),
             failed: BTreeSet::new(),
             dying: BTreeMap::new(),
             relays,
-            load: Load::new(reachable(plan.listen()), plan.api_key()),
+            load: LoadGenerator::new(connect_address(plan.listen()), plan.api_key()),
         }
     }
 
@@ -136,7 +136,7 @@ impl<'a> Launcher<'a> {
         self.plan.members().try_for_each(|member| {
             self.start(member)?;
             if let Member::Node(id) = member {
-                self.observer.started(id, false, Instant::now());
+                self.observer.on_start(id, false, Instant::now());
             }
             Ok(())
         })
@@ -144,12 +144,12 @@ impl<'a> Launcher<'a> {
 
     /// Starts one process; returns its pid.
     fn start(&mut self, member: Member) -> Result<u32, String> {
-        let log = self.plan.log(member);
+        let log = self.plan.log_path(member);
         let (process, life) = Process::start(&self.exe, &self.plan.arguments(member), &log)
             .map_err(|error| format!("cannot start {member}: {error}"))?;
         let pid = process.pid;
         if let (Some(relays), Member::Node(id)) = (&self.relays, member) {
-            relays.runs(id, pid);
+            relays.set_pid(id, pid);
         }
         self.running.insert(member, process);
         self.lives.spawn(async move { (member, life.await) });
@@ -157,33 +157,38 @@ impl<'a> Launcher<'a> {
     }
 
     /// Prints the table, the address of the page, and the commands.
-    fn introduce(&self) {
-        let rows: Vec<NodeRow> = self.plan.nodes().map(|id| self.row(id)).collect();
+    fn print_banner(&self) {
+        let rows: Vec<NodeRow> = self.plan.node_ids().map(|id| self.node_row(id)).collect();
         let pid = self.running.get(&Member::Balancer).map(|process| process.pid);
-        self.screen.introduce(&rows, self.plan.listen(), pid, &shown(self.plan.data_dir()));
+        self.screen.print_banner(
+            &rows,
+            self.plan.listen(),
+            pid,
+            &display_path(self.plan.data_dir()),
+        );
     }
 
-    fn row(&self, id: u16) -> NodeRow {
+    fn node_row(&self, id: u16) -> NodeRow {
         let process = self.running.get(&Member::Node(id));
         NodeRow {
             id,
             pid: process.map(|process| process.pid),
             up_for: process.map(|process| process.started.elapsed()),
-            http: self.plan.http(id),
-            raft: self.plan.raft(id),
-            data: shown(&self.plan.node_dir(id)),
+            http: self.plan.http_address(id),
+            raft: self.plan.raft_address(id),
+            data: display_path(&self.plan.node_dir(id)),
             view: self.observer.view(id).cloned(),
             is_paused: process.is_some_and(|process| process.is_paused),
-            is_cut: self.is_cut(id),
+            is_cut: self.is_partitioned(id),
         }
     }
 
     /// Reacts to events until it is told to stop, or until all nodes have failed on their own.
-    async fn react(&mut self, stop_requests: &mut StopRequests) -> Result<(), Failure> {
-        let mut commands = read_commands();
+    async fn run_event_loop(&mut self, stop_requests: &mut StopSignals) -> Result<(), Failure> {
+        let mut commands = spawn_stdin_reader();
         let mut page_requests =
-            control_socket::listen(&self.plan.socket()).unwrap_or_else(|error| {
-                self.screen.hint(&format!("the page has no buttons to kill nodes: {error}"));
+            control_socket::listen(&self.plan.socket_path()).unwrap_or_else(|error| {
+                self.screen.print_hint(&format!("the page has no buttons to kill nodes: {error}"));
                 mpsc::channel(1).1
             });
         let mut ask_time = interval(ASK_INTERVAL);
@@ -192,23 +197,23 @@ impl<'a> Launcher<'a> {
             tokio::select! {
                 () = stop_requests.next() => return Ok(()),
                 Some(Ok((member, status))) = self.lives.join_next() => {
-                    self.ended(member, &status);
-                    if self.plan.nodes().all(|id| self.failed.contains(&id)) {
+                    self.on_process_exit(member, &status);
+                    if self.plan.node_ids().all(|id| self.failed.contains(&id)) {
                         return Err(failure("no node is left running; see the logs".to_owned()));
                     }
                 }
                 Some(Ok((node, pid, view))) = self.questions.join_next() => {
-                    self.answered(node, pid, view);
+                    self.on_node_status(node, pid, view);
                 }
-                _ = ask_time.tick() => self.ask(),
+                _ = ask_time.tick() => self.poll_nodes(),
                 Some(PageRequest { line, answer }) = page_requests.recv() => {
                     // The client may have closed the connection.
-                    let _ = answer.send(self.obey_page(&line));
+                    let _ = answer.send(self.handle_page_request(&line));
                 }
                 Some(command) = commands.recv() => match command {
                     Command::Quit => return Ok(()),
-                    other => if let Err(why) = self.obey(other) {
-                        self.screen.hint(&why);
+                    other => if let Err(why) = self.execute(other) {
+                        self.screen.print_hint(&why);
                     },
                 },
             }
@@ -216,18 +221,18 @@ impl<'a> Launcher<'a> {
     }
 
     /// Requests the status of every node that runs and has no request under way.
-    fn ask(&mut self) {
+    fn poll_nodes(&mut self) {
         for (&member, process) in &self.running {
             let Member::Node(id) = member else { continue };
             if self.asked.insert(id) {
-                let (questioner, node) = (self.questioner.clone(), self.plan.http(id));
+                let (questioner, node) = (self.questioner.clone(), self.plan.http_address(id));
                 let pid = process.pid;
-                self.questions.spawn(async move { (id, pid, questioner.ask(node).await) });
+                self.questions.spawn(async move { (id, pid, questioner.fetch_view(node).await) });
             }
         }
     }
 
-    fn answered(&mut self, node: u16, pid: u32, view: Option<NodeView>) {
+    fn on_node_status(&mut self, node: u16, pid: u32, view: Option<NodeView>) {
         self.asked.remove(&node);
         // The answer of a process that has ended since is out of date.
         if self.running.get(&Member::Node(node)).is_none_or(|process| process.pid != pid) {
@@ -235,43 +240,45 @@ impl<'a> Launcher<'a> {
         }
         for news in self.observer.observe(node, view, Instant::now()) {
             match news {
-                Observation::Elected { node, term, gap } => self.screen.elected(node, term, gap),
-                Observation::CaughtUp { node, applied, took } => {
-                    self.screen.caught_up(node, applied, took);
+                Observation::Elected { node, term, gap } => {
+                    self.screen.print_elected(node, term, gap)
                 }
-                Observation::LeftOut { node } if self.is_cut(node) => {}
-                Observation::LeftOut { node } => {
-                    self.screen.left_out(node);
+                Observation::CaughtUp { node, applied, took } => {
+                    self.screen.print_caught_up(node, applied, took);
+                }
+                Observation::Leaderless { node } if self.is_partitioned(node) => {}
+                Observation::Leaderless { node } => {
+                    self.screen.print_leaderless(node);
                     let member = Member::Node(node);
                     let log_start =
                         self.running.get(&member).map_or(0, |process| process.log_start);
-                    self.tell_reason(member, log_start, "refused: ");
+                    self.print_logged_reason(member, log_start, "refused: ");
                 }
             }
         }
     }
 
     /// Handles the end of a process, whatever the reason.
-    fn ended(&mut self, member: Member, status: &io::Result<ExitStatus>) {
+    fn on_process_exit(&mut self, member: Member, status: &io::Result<ExitStatus>) {
         let log_start = self.running.remove(&member).map_or(0, |process| process.log_start);
         let was_leader = match member {
-            Member::Node(id) => self.observer.ended(id, Instant::now()),
+            Member::Node(id) => self.observer.on_exit(id, Instant::now()),
             Member::Balancer => false,
         };
-        let mut words = format!("{member} {}", describe_end(status));
+        let mut words = format!("{member} {}", describe_exit(status));
         if was_leader {
             words.push_str("; it was the leader");
         }
         let ordered = self.dying.remove(&member);
-        if has_refused(status) {
-            self.screen.refused(&words);
+        if refused_to_run(status) {
+            self.screen.print_refused_start(&words);
         } else {
-            let key = member.key();
-            self.screen.ended(&words, (ordered != Some(true)).then_some(&*key));
+            let key = member.command_name();
+            self.screen.print_exited(&words, (ordered != Some(true)).then_some(&*key));
         }
         let by_itself = status.as_ref().is_ok_and(|status| status.code().is_some());
         if by_itself && ordered.is_none() {
-            self.tell_reason(member, log_start, "");
+            self.print_logged_reason(member, log_start, "");
             if let Member::Node(id) = member {
                 self.failed.insert(id);
             }
@@ -279,35 +286,38 @@ impl<'a> Launcher<'a> {
         if ordered == Some(true)
             && let Err(why) = self.restart(member)
         {
-            self.screen.hint(&why);
+            self.screen.print_hint(&why);
         }
     }
 
     /// Prints the last line about this in the log of a process.
-    fn tell_reason(&self, member: Member, log_start: u64, about: &str) {
-        let log = self.plan.log(member);
-        self.screen.reason(last_line(&log, log_start, about).as_deref(), &shown(&log));
+    fn print_logged_reason(&self, member: Member, log_start: u64, about: &str) {
+        let log = self.plan.log_path(member);
+        self.screen.print_reason(
+            last_matching_line(&log, log_start, about).as_deref(),
+            &display_path(&log),
+        );
     }
 
     /// Stops everything: first the balancer, whose requests still need the nodes, then the nodes.
     /// Processes that do not stop in time are killed; a second request to stop kills all at once.
-    async fn stop(&mut self, stop_requests: &mut StopRequests) -> Result<(), Failure> {
-        if self.load.score().acknowledged > 0 {
-            self.load.finish(LOAD_PATIENCE).await;
-            self.screen.load(&self.load.score());
+    async fn stop(&mut self, stop_requests: &mut StopSignals) -> Result<(), Failure> {
+        if self.load.stats().acknowledged > 0 {
+            self.load.finish(LOAD_CHECK_TIMEOUT).await;
+            self.screen.print_load_stats(&self.load.stats());
         }
-        self.screen.stopping();
-        let nodes: Vec<Member> = self.plan.nodes().map(Member::Node).collect();
+        self.screen.print_stopping();
+        let nodes: Vec<Member> = self.plan.node_ids().map(Member::Node).collect();
         let mut stopped = Ok(());
         for (members, patience) in
-            [(vec![Member::Balancer], BALANCER_PATIENCE), (nodes, NODES_PATIENCE)]
+            [(vec![Member::Balancer], BALANCER_STOP_TIMEOUT), (nodes, NODES_STOP_TIMEOUT)]
         {
             self.signal(&members, Signal::TERM);
             self.signal(&members, Signal::CONT); // A paused process handles no other signal.
             tokio::select! {
-                () = self.all_ended(&members) => {}
+                () = self.wait_for_exit(&members) => {}
                 () = sleep(patience) => {
-                    self.screen.hint("not everything stops in time: the rest is killed");
+                    self.screen.print_hint("not everything stops in time: the rest is killed");
                     self.signal(&members, Signal::KILL);
                 }
                 () = stop_requests.next() => {
@@ -319,12 +329,12 @@ impl<'a> Launcher<'a> {
         }
         let all: Vec<Member> = self.plan.members().collect();
         self.signal(&all, Signal::KILL);
-        if tokio::time::timeout(KILL_PATIENCE, self.all_ended(&all)).await.is_err() {
+        if tokio::time::timeout(KILL_TIMEOUT, self.wait_for_exit(&all)).await.is_err() {
             let left: Vec<String> =
                 self.running.values().map(|process| process.pid.to_string()).collect();
             return Err(failure(format!("still there after SIGKILL: {}", left.join(", "))));
         }
-        self.screen.stopped(&shown(self.plan.data_dir()));
+        self.screen.print_stopped(&display_path(self.plan.data_dir()));
         stopped
     }
 
@@ -337,20 +347,20 @@ impl<'a> Launcher<'a> {
     }
 
     /// Waits until none of these processes runs.
-    async fn all_ended(&mut self, members: &[Member]) {
+    async fn wait_for_exit(&mut self, members: &[Member]) {
         while members.iter().any(|member| self.running.contains_key(member)) {
             let Some(ended) = self.lives.join_next().await else { return };
             let Ok((member, status)) = ended else { continue };
             self.running.remove(&member);
             if !status.as_ref().is_ok_and(ExitStatus::success) {
-                self.screen.hint(&format!("{member} {}", describe_end(&status)));
+                self.screen.print_hint(&format!("{member} {}", describe_exit(&status)));
             }
         }
     }
 }
 
 /// The address at which this machine reaches a listener.
-fn reachable(listen: SocketAddr) -> SocketAddr {
+fn connect_address(listen: SocketAddr) -> SocketAddr {
     match listen {
         SocketAddr::V4(address) if address.ip().is_unspecified() => {
             (Ipv4Addr::LOCALHOST, address.port()).into()

@@ -8,7 +8,7 @@ use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use leaderboard_app_http::protection::{CertificateFiles, validity_of};
+use leaderboard_app_http::protection::{CertificateFiles, read_validity};
 use raft_grpc::{ConfigError, NodeId, TlsError, TlsFiles};
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
@@ -18,7 +18,7 @@ use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
 use time::OffsetDateTime;
 
-use crate::peers::node_id;
+use crate::peers::parse_node_id;
 
 mod clients;
 
@@ -39,7 +39,7 @@ pub struct CertsArgs {
         value_name = "ID,…",
         value_delimiter = ',',
         required_unless_present = "http",
-        value_parser = node_id
+        value_parser = parse_node_id
     )]
     pub nodes: Vec<NodeId>,
     /// Names and addresses under which clients reach the balancer and the nodes. Also creates http.pem and
@@ -108,11 +108,11 @@ const AUTHORITY_DAYS: u64 = 3650;
 const CLOCKS_BEHIND: Duration = Duration::from_secs(60 * 60);
 
 /// The certificate of the authority.
-fn ca(dir: &Path) -> PathBuf {
+fn ca_cert_path(dir: &Path) -> PathBuf {
     dir.join("ca.pem")
 }
 
-fn ca_key(dir: &Path) -> PathBuf {
+fn ca_key_path(dir: &Path) -> PathBuf {
     dir.join("ca.key")
 }
 
@@ -120,7 +120,7 @@ fn ca_key(dir: &Path) -> PathBuf {
 #[must_use]
 pub fn files(dir: &Path, node: NodeId) -> TlsFiles {
     TlsFiles {
-        ca: ca(dir),
+        ca: ca_cert_path(dir),
         certificate: dir.join(format!("{node}.pem")),
         key: dir.join(format!("{node}.key")),
     }
@@ -157,17 +157,20 @@ pub fn make(args: &CertsArgs) -> Result<bool, CertsError> {
         }
     }
     fs::create_dir_all(out).map_err(|source| CertsError::File { file: out.clone(), source })?;
-    let mut drafts = Drafts::default();
+    let mut drafts = StagedFiles::default();
     let (authority, is_new) = Authority::open(out, cluster, &mut drafts)?;
-    let ca = if is_new { draft(&ca(out)) } else { ca(out) };
+    let ca = if is_new { staging_path(&ca_cert_path(out)) } else { ca_cert_path(out) };
     for &node in &nodes {
         let TlsFiles { certificate, key, .. } = files(out, node);
-        let (certificate_pem, key_pem) = authority.certify(node, *days)?;
+        let (certificate_pem, key_pem) = authority.issue_node_cert(node, *days)?;
         // The key first: it is useless without the certificate.
         drafts.write(&key, &key_pem, PRIVATE)?;
         drafts.write(&certificate, &certificate_pem, PUBLIC)?;
-        let drafted =
-            TlsFiles { ca: ca.clone(), certificate: draft(&certificate), key: draft(&key) };
+        let drafted = TlsFiles {
+            ca: ca.clone(),
+            certificate: staging_path(&certificate),
+            key: staging_path(&key),
+        };
         let checked = drafted.check(cluster, node);
         checked.map_err(|source| CertsError::Unusable {
             dir: out.clone(),
@@ -177,10 +180,10 @@ pub fn make(args: &CertsArgs) -> Result<bool, CertsError> {
     }
     if !http.is_empty() {
         let CertificateFiles { certificate, key } = for_clients;
-        let (certificate_pem, key_pem) = authority.certify_for_clients(http, *days)?;
+        let (certificate_pem, key_pem) = authority.issue_http_cert(http, *days)?;
         drafts.write(&key, &key_pem, PRIVATE)?;
         drafts.write(&certificate, &certificate_pem, PUBLIC)?;
-        let checked = clients::check(&ca, &draft(&certificate), http);
+        let checked = clients::verify_as_client(&ca, &staging_path(&certificate), http);
         checked.map_err(|source| CertsError::Unusable {
             dir: out.clone(),
             cluster: cluster.clone(),
@@ -202,16 +205,20 @@ struct Authority {
 
 impl Authority {
     /// Opens the existing authority or drafts a new one; returns whether it is new.
-    fn open(dir: &Path, cluster: &str, drafts: &mut Drafts) -> Result<(Self, bool), CertsError> {
-        let (ca, key_file) = (ca(dir), ca_key(dir));
-        let sign = |source| CertsError::Sign { key: ca_key(dir), source };
+    fn open(
+        dir: &Path,
+        cluster: &str,
+        drafts: &mut StagedFiles,
+    ) -> Result<(Self, bool), CertsError> {
+        let (ca, key_file) = (ca_cert_path(dir), ca_key_path(dir));
+        let sign = |source| CertsError::Sign { key: ca_key_path(dir), source };
         let is_new = match (ca.exists(), key_file.exists()) {
             (true, true) => false,
             (false, false) => true,
             (false, true) => return Err(CertsError::NoAuthority(ca, dir.to_owned())),
             (true, false) => return Err(CertsError::NoAuthority(key_file, dir.to_owned())),
         };
-        let params = authority_of(cluster);
+        let params = ca_params(cluster);
         let key = if is_new {
             let key = KeyPair::generate().map_err(sign)?;
             let certificate = params.self_signed(&key).map_err(sign)?;
@@ -225,23 +232,19 @@ impl Authority {
         };
         // The issuer's name follows from the cluster's name, as at the authority's creation.
         let issuer = Issuer::new(params, key);
-        let expires = if is_new { u64::MAX } else { expiry_of(&ca) };
+        let expires = if is_new { u64::MAX } else { read_expiry(&ca) };
         Ok((Self { cluster: cluster.to_owned(), key_file, issuer, expires }, is_new))
     }
 
     /// A certificate and its key, both PEM.
-    fn certify(&self, node: NodeId, days: u32) -> Result<(String, String), CertsError> {
+    fn issue_node_cert(&self, node: NodeId, days: u32) -> Result<(String, String), CertsError> {
         let name = TlsFiles::node_name(&self.cluster, node)?;
         let uses = vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
         self.sign(&node.to_string(), vec![name], uses, days)
     }
 
     /// The same, for the names that clients use. Nodes do not accept it as a certificate of a node.
-    fn certify_for_clients(
-        &self,
-        names: &[String],
-        days: u32,
-    ) -> Result<(String, String), CertsError> {
+    fn issue_http_cert(&self, names: &[String], days: u32) -> Result<(String, String), CertsError> {
         self.sign("clients", names.to_vec(), vec![ExtendedKeyUsagePurpose::ServerAuth], days)
     }
 
@@ -254,12 +257,12 @@ impl Authority {
     ) -> Result<(String, String), CertsError> {
         let sign = |source| CertsError::Sign { key: self.key_file.clone(), source };
         let mut params = CertificateParams::new(names).map_err(sign)?;
-        params.distinguished_name = named(common, &self.cluster);
+        params.distinguished_name = distinguished_name(common, &self.cluster);
         params.is_ca = IsCa::ExplicitNoCa;
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages = uses;
         params.use_authority_key_identifier_extension = true;
-        valid_for(&mut params, days.into());
+        set_validity(&mut params, days.into());
         let expires = i64::try_from(self.expires).ok();
         let expires = expires.and_then(|it| OffsetDateTime::from_unix_timestamp(it).ok());
         params.not_after = expires.map_or(params.not_after, |it| it.min(params.not_after));
@@ -270,28 +273,28 @@ impl Authority {
 }
 
 /// When a certificate expires, in seconds since 1970; never, if it does not tell.
-fn expiry_of(file: &Path) -> u64 {
+fn read_expiry(file: &Path) -> u64 {
     let certificate = CertificateDer::from_pem_file(file).ok();
-    certificate.and_then(|it| validity_of(&it)).map_or(u64::MAX, |validity| validity.until)
+    certificate.and_then(|it| read_validity(&it)).map_or(u64::MAX, |validity| validity.until)
 }
 
-fn authority_of(cluster: &str) -> CertificateParams {
+fn ca_params(cluster: &str) -> CertificateParams {
     let mut params = CertificateParams::default();
-    params.distinguished_name = named("raft nodes", cluster);
+    params.distinguished_name = distinguished_name("raft nodes", cluster);
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-    valid_for(&mut params, AUTHORITY_DAYS);
+    set_validity(&mut params, AUTHORITY_DAYS);
     params
 }
 
-fn named(common: &str, cluster: &str) -> rcgen::DistinguishedName {
+fn distinguished_name(common: &str, cluster: &str) -> rcgen::DistinguishedName {
     let mut name = rcgen::DistinguishedName::new();
     name.push(DnType::OrganizationName, cluster);
     name.push(DnType::CommonName, common);
     name
 }
 
-fn valid_for(params: &mut CertificateParams, days: u64) {
+fn set_validity(params: &mut CertificateParams, days: u64) {
     let since_1970 = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let now = rcgen::date_time_ymd(1970, 1, 1) + since_1970;
     params.not_before = now - CLOCKS_BEHIND;
@@ -304,17 +307,17 @@ const PUBLIC: u32 = 0o644;
 
 /// New files, kept beside their final places until all are valid. Dropping this removes them.
 #[derive(Default)]
-struct Drafts(Vec<PathBuf>);
+struct StagedFiles(Vec<PathBuf>);
 
-fn draft(path: &Path) -> PathBuf {
+fn staging_path(path: &Path) -> PathBuf {
     let mut name = path.as_os_str().to_owned();
     name.push(".new");
     name.into()
 }
 
-impl Drafts {
+impl StagedFiles {
     fn write(&mut self, path: &Path, content: &str, mode: u32) -> Result<(), CertsError> {
-        let file = draft(path);
+        let file = staging_path(path);
         let _ = fs::remove_file(&file); // Left by an interrupted run, with any permissions.
         let mut options = OpenOptions::new();
         let opened = options.write(true).create_new(true).mode(mode).open(&file);
@@ -328,7 +331,7 @@ impl Drafts {
 
     fn publish(&mut self) -> Result<(), CertsError> {
         for path in &self.0 {
-            fs::rename(draft(path), path)
+            fs::rename(staging_path(path), path)
                 .map_err(|source| CertsError::File { file: path.clone(), source })?;
         }
         self.0.clear();
@@ -336,10 +339,10 @@ impl Drafts {
     }
 }
 
-impl Drop for Drafts {
+impl Drop for StagedFiles {
     fn drop(&mut self) {
         for path in &self.0 {
-            let _ = fs::remove_file(draft(path));
+            let _ = fs::remove_file(staging_path(path));
         }
     }
 }
@@ -348,14 +351,14 @@ impl Drop for Drafts {
 pub fn run(args: &CertsArgs) -> Result<String, CertsError> {
     let is_new = make(args)?;
     let CertsArgs { out, cluster, days, .. } = args;
-    let (ca, ca_key) = (ca(out), ca_key(out));
+    let (ca, ca_key) = (ca_cert_path(out), ca_key_path(out));
     let (ca, ca_key) = (ca.display(), ca_key.display());
     let mut words = match is_new {
         true => format!("{ca} is the new authority of the cluster {cluster:?}."),
         false => format!("{ca} already existed, and has signed the certificates."),
     };
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
-    let left = expiry_of(&self::ca(out)).saturating_sub(now) / (24 * 60 * 60);
+    let left = read_expiry(&self::ca_cert_path(out)).saturating_sub(now) / (24 * 60 * 60);
     let valid = match left < u64::from(*days) && !is_new {
         true => format!("{left} days, like the authority: make a new one in time"),
         false => format!("{days} days"),

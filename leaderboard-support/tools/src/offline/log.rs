@@ -21,11 +21,11 @@ mod verify;
 #[derive(Clone, Debug, Args)]
 pub struct LogArgs {
     #[command(subcommand)]
-    what: What,
+    what: LogCommand,
 }
 
 #[derive(Clone, Debug, Subcommand)]
-enum What {
+enum LogCommand {
     /// Print the records of a log directory
     #[command(after_long_help = DUMP_HELP)]
     Dump(DumpArgs),
@@ -179,8 +179,8 @@ pub fn run(args: &LogArgs) -> u8 {
         to: BufWriter::with_capacity(64 << 10, stdout.lock()),
     };
     let (done, output) = match &args.what {
-        What::Dump(args) => (dump::run(args, &mut out), args.output),
-        What::Verify(args) => (verify::run(args, &mut out), args.output),
+        LogCommand::Dump(args) => (dump::run(args, &mut out), args.output),
+        LogCommand::Verify(args) => (verify::run(args, &mut out), args.output),
     };
     let done = done.and_then(|exit_code| {
         out.to.flush()?;
@@ -194,7 +194,7 @@ pub fn run(args: &LogArgs) -> u8 {
             let (verdict, exit_code) = (error.verdict(), error.exit_code());
             let message = error.to_string();
             // Without a standard error the exit code must suffice.
-            let _ = writeln!(io::stderr(), "leaderboard: {}", text::printable(&message));
+            let _ = writeln!(io::stderr(), "leaderboard: {}", text::escape_unprintable(&message));
             if output == Output::Json && !matches!(error, LogError::Output(_)) {
                 let line = ErrorLine { kind: "error", verdict, message, exit_code };
                 // An error here is ignored, because the message is on standard error already.
@@ -215,14 +215,14 @@ struct Printer<W> {
 impl<W: Write> Printer<W> {
     /// Writes a line of text, with control characters escaped for the terminal.
     fn line(&mut self, line: &str) -> io::Result<()> {
-        writeln!(self.to, "{}", text::printable(line))
+        writeln!(self.to, "{}", text::escape_unprintable(line))
     }
 
     /// Writes a line, cut at the width of the terminal.
-    fn short_line(&mut self, line: &str) -> io::Result<()> {
-        let line = text::printable(line);
+    fn truncated_line(&mut self, line: &str) -> io::Result<()> {
+        let line = text::escape_unprintable(line);
         match self.width {
-            Some(width) => writeln!(self.to, "{}", text::cut(&line, width)),
+            Some(width) => writeln!(self.to, "{}", text::truncate(&line, width)),
             None => writeln!(self.to, "{line}"),
         }
     }
@@ -237,7 +237,7 @@ impl<W: Write> Printer<W> {
         otherwise: usize,
     ) -> io::Result<()> {
         let width = self.width.map_or(otherwise, |width| width.clamp(40, 120));
-        let lines = text::wrap(label, indent, &text::printable(sentence), width);
+        let lines = text::wrap(label, indent, &text::escape_unprintable(sentence), width);
         lines.iter().try_for_each(|line| self.line(line))
     }
 
@@ -248,7 +248,7 @@ impl<W: Write> Printer<W> {
 }
 
 /// Opens a log directory for reading.
-fn open(dir: &Path) -> Result<Inspector, LogError> {
+fn open_inspector(dir: &Path) -> Result<Inspector, LogError> {
     let not_a_log = |reason| LogError::NotALog { dir: dir.to_owned(), reason };
     match std::fs::metadata(dir) {
         Ok(metadata) if !metadata.is_dir() => return Err(not_a_log("it is a file")),
@@ -265,7 +265,7 @@ fn open(dir: &Path) -> Result<Inspector, LogError> {
 }
 
 /// The error for a directory without a log.
-fn holds_no_log(dir: &Path) -> LogError {
+fn no_log_error(dir: &Path) -> LogError {
     let reason = "there is neither an identity nor a segment in it (a node that is started on it begins \
                   a new log)";
     LogError::NotALog { dir: dir.to_owned(), reason }

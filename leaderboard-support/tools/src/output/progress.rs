@@ -5,20 +5,20 @@ use indicatif::{ProgressBar, ProgressDrawTarget, ProgressFinish, ProgressStyle};
 use super::console;
 
 /// Progress in bytes, whose total may be unknown.
-pub(crate) fn of_bytes(what: &'static str, total: Option<u64>) -> ProgressBar {
+pub(crate) fn bytes_bar(what: &'static str, total: Option<u64>) -> ProgressBar {
     let line = match total {
         Some(_) => "{msg}  {bar:30}  {bytes} of {total_bytes}, {eta} left",
         None => "{msg}  {bytes}, {bytes_per_sec}",
     };
-    line_of(line, total).with_message(what)
+    styled_bar(line, total).with_message(what)
 }
 
 /// Progress in seconds, with a message about the results so far.
-pub(crate) fn of_seconds(total: u64) -> ProgressBar {
-    line_of("{bar:30}  {pos} of {len} s  {msg}", Some(total))
+pub(crate) fn seconds_bar(total: u64) -> ProgressBar {
+    styled_bar("{bar:30}  {pos} of {len} s  {msg}", Some(total))
 }
 
-fn line_of(template: &str, total: Option<u64>) -> ProgressBar {
+fn styled_bar(template: &str, total: Option<u64>) -> ProgressBar {
     let style = ProgressStyle::with_template(template).expect("the templates are those above");
     // Nothing is drawn if standard error is not a terminal.
     let target = if console::is_captured() {

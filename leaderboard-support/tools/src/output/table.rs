@@ -3,13 +3,13 @@
 use time::OffsetDateTime;
 use unicode_width::UnicodeWidthStr as _;
 
-use crate::client::view::printable;
+use crate::client::view::sanitize;
 
 /// The head and the rows, in lines.
-pub(crate) fn table(head: &[&str], rows: &[Vec<String>]) -> String {
+pub(crate) fn format_table(head: &[&str], rows: &[Vec<String>]) -> String {
     let head: Vec<String> = head.iter().map(|&title| title.to_owned()).collect();
     let rows: Vec<Vec<String>> =
-        rows.iter().map(|row| row.iter().map(|cell| printable(cell)).collect()).collect();
+        rows.iter().map(|row| row.iter().map(|cell| sanitize(cell)).collect()).collect();
     let width = |column: usize| {
         let cells = std::iter::once(&head).chain(&rows).filter_map(|row| row.get(column));
         cells.map(|cell| cell.width()).max().unwrap_or_default()
@@ -29,7 +29,7 @@ pub(crate) fn or_dash(value: Option<impl ToString>) -> String {
 }
 
 /// Milliseconds since 1970 as `2026-11-27T08:07:05.123Z`; as a number if no calendar goes that far.
-pub(crate) fn time(milliseconds: u64) -> String {
+pub(crate) fn format_timestamp(milliseconds: u64) -> String {
     let Ok(time) = OffsetDateTime::from_unix_timestamp_nanos(i128::from(milliseconds) * 1_000_000)
     else {
         return format!("{milliseconds}ms");
@@ -44,17 +44,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn columns_are_as_wide_as_their_widest_cell() {
+    fn column_width_fits_widest_cell() {
         let rows =
             [vec!["1".to_owned(), "a\nb".to_owned()], vec!["1234".to_owned(), String::new()]];
-        assert_eq!(table(&["ID", "NAME"], &rows), "ID    NAME\n1     a\u{fffd}b\n1234");
+        assert_eq!(format_table(&["ID", "NAME"], &rows), "ID    NAME\n1     a\u{fffd}b\n1234");
         let rows = [["李雷", "1"], ["ab", "2"]].map(|row| row.map(str::to_owned).to_vec());
-        assert_eq!(table(&["NAME", "N"], &rows), "NAME  N\n李雷  1\nab    2");
+        assert_eq!(format_table(&["NAME", "N"], &rows), "NAME  N\n李雷  1\nab    2");
         assert_eq!((or_dash(Some(7)), or_dash(None::<u64>)), ("7".into(), "-".into()));
     }
 
     #[test]
-    fn times_are_those_of_the_calendar() {
+    fn timestamps_format_as_rfc3339() {
         for (milliseconds, shown) in [
             (0, "1970-01-01T00:00:00.000Z"),
             (951_782_400_000, "2000-02-29T00:00:00.000Z"),
@@ -64,7 +64,7 @@ mod tests {
             (253_402_300_799_999, "9999-12-31T23:59:59.999Z"),
             (u64::MAX, "18446744073709551615ms"),
         ] {
-            assert_eq!(time(milliseconds), shown);
+            assert_eq!(format_timestamp(milliseconds), shown);
         }
     }
 }

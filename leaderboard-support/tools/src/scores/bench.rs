@@ -11,15 +11,15 @@ use serde_json::json;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, sleep_until};
 
-use super::submit::{Row, new_key, read};
+use super::submit::{Row, from_json, new_idempotency_key};
 use crate::client::Client;
-use crate::client::addresses::Policy;
 use crate::client::args::EndpointArgs;
+use crate::client::failover::RetryPolicy;
 use crate::client::request_error::RequestError;
 use crate::exit::{FAILED, Failure};
-use crate::output::progress::of_seconds;
-use crate::output::table::table;
-use crate::output::{Output, progress, say};
+use crate::output::progress::seconds_bar;
+use crate::output::table::format_table;
+use crate::output::{Output, print_line, print_progress};
 
 pub(crate) const BENCH_HELP: &str = "\
 Adds scores of 1 for 1,000 players on a temporary board, then checks that every
@@ -64,7 +64,7 @@ pub(crate) struct BenchArgs {
 }
 
 /// The results of one kind of request.
-struct Seen {
+struct Stats {
     /// In microseconds.
     answered: Histogram<u64>,
     failed: u64,
@@ -72,7 +72,7 @@ struct Seen {
     why: Option<String>,
 }
 
-impl Default for Seen {
+impl Default for Stats {
     fn default() -> Self {
         // Three digits for any time up to an hour.
         let answered = Histogram::new_with_max(3_600_000_000, 3).expect("these bounds are valid");
@@ -80,65 +80,65 @@ impl Default for Seen {
     }
 }
 
-impl Seen {
-    fn add(&mut self, other: &Self) {
+impl Stats {
+    fn merge(&mut self, other: &Self) {
         self.answered.add(&other.answered).expect("both have the same bounds");
         self.failed += other.failed;
         self.why = self.why.take().or_else(|| other.why.clone());
     }
 
     /// The time in milliseconds within which this part of the requests was answered.
-    fn quantile(&self, part: f64) -> f64 {
+    fn quantile_ms(&self, part: f64) -> f64 {
         self.answered.value_at_quantile(part) as f64 / 1e3
     }
 }
 
 /// A board that exists only for this benchmark.
-struct Arena {
+struct BenchBoard {
     client: Client,
     board: String,
 }
 
 pub(crate) async fn bench(args: &BenchArgs) -> Result<(), Failure> {
     let client = args.endpoints.client()?;
-    let board = format!("bench-{}", &new_key()[..12]);
+    let board = format!("bench-{}", &new_idempotency_key()[..12]);
     let path = format!("/v1/boards/{board}");
     let rules = json!({ "operator": "sum" });
-    client.ask(&Method::PUT, &path, Some(&rules), Some(&new_key())).await?;
+    client.request(&Method::PUT, &path, Some(&rules), Some(&new_idempotency_key())).await?;
     let connections = usize::try_from(args.connections).expect("at most 10,000");
-    let arena = Arc::new(Arena { client: client.keeping(connections), board });
+    let arena = Arc::new(BenchBoard { client: client.with_pool_size(connections), board });
     let measured = tokio::select! {
         measured = run(args, &arena) => Some(measured),
         _ = tokio::signal::ctrl_c() => None,
     };
     let found = match measured {
-        Some(measured) => arena.total().await.map(|total| (measured, total)),
+        Some(measured) => arena.total_score().await.map(|total| (measured, total)),
         None => Err(Failure { exit_code: FAILED, message: "interrupted".to_owned() }),
     };
     // Deletes the board before printing, because a closed output ends the program.
-    if let Err(failure) = client.ask(&Method::DELETE, &path, None, Some(&new_key())).await {
-        progress(&format!("the board {} is still there: {}", arena.board, failure.message));
+    if let Err(failure) =
+        client.request(&Method::DELETE, &path, None, Some(&new_idempotency_key())).await
+    {
+        print_progress(&format!("the board {} is still there: {}", arena.board, failure.message));
     }
     let ((took, writes, reads), total) = found?;
-    tell(args, &client, total, took, &writes, &reads)
+    print_report(args, &client, total, took, &writes, &reads)
 }
 
-async fn run(args: &BenchArgs, arena: &Arc<Arena>) -> (Duration, Seen, Seen) {
+async fn run(args: &BenchArgs, arena: &Arc<BenchBoard>) -> (Duration, Stats, Stats) {
     let begin = Instant::now();
     let answers = Arc::new(AtomicU64::new(0));
     let mut asking = JoinSet::new();
     for number in 0..args.connections {
         let (args, arena, answers) = (args.clone(), Arc::clone(arena), Arc::clone(&answers));
-        asking.spawn(
-            async move { one_after_the_other(&args, &arena, number, begin, &answers).await },
-        );
+        asking.spawn(async move { run_connection(&args, &arena, number, begin, &answers).await });
     }
     let showing = tokio::spawn(show_progress(args.seconds, answers));
-    let (mut writes, mut reads) = (Seen::default(), Seen::default());
+    let (mut writes, mut reads) = (Stats::default(), Stats::default());
     while let Some(seen) = asking.join_next().await {
         let (its_writes, its_reads) = seen.expect("it does not panic, and nobody stops it");
-        writes.add(&its_writes);
-        reads.add(&its_reads);
+        writes.merge(&its_writes);
+        reads.merge(&its_reads);
     }
     let took = begin.elapsed();
     showing.abort();
@@ -148,14 +148,14 @@ async fn run(args: &BenchArgs, arena: &Arc<Arena>) -> (Duration, Seen, Seen) {
 }
 
 /// Sends the requests of one connection.
-async fn one_after_the_other(
+async fn run_connection(
     args: &BenchArgs,
-    arena: &Arena,
+    arena: &BenchBoard,
     number: u64,
     begin: Instant,
     answers: &AtomicU64,
-) -> (Seen, Seen) {
-    let (mut writes, mut reads) = (Seen::default(), Seen::default());
+) -> (Stats, Stats) {
+    let (mut writes, mut reads) = (Stats::default(), Stats::default());
     let end = begin + Duration::from_secs(args.seconds);
     for turn in 0.. {
         // Requests are numbered over all connections in turn.
@@ -171,7 +171,7 @@ async fn one_after_the_other(
         let asked = due.unwrap_or_else(Instant::now);
         let is_read = request.wrapping_mul(37) % 100 < args.reads;
         let seen = if is_read { &mut reads } else { &mut writes };
-        match arena.ask(request, is_read).await {
+        match arena.send_request(request, is_read).await {
             Ok(()) => {
                 answers.fetch_add(1, Ordering::Relaxed);
                 let micros = u64::try_from(asked.elapsed().as_micros()).unwrap_or(u64::MAX);
@@ -188,8 +188,8 @@ async fn one_after_the_other(
     (writes, reads)
 }
 
-impl Arena {
-    async fn ask(&self, request: u64, is_read: bool) -> Result<(), String> {
+impl BenchBoard {
+    async fn send_request(&self, request: u64, is_read: bool) -> Result<(), String> {
         let Self { client, board } = self;
         let player = format!("player-{:09}", request.wrapping_mul(7919) % PLAYERS);
         let (method, path, body) = if is_read {
@@ -199,8 +199,8 @@ impl Arena {
             (Method::POST, format!("/v1/boards/{board}/scores"), Some(body))
         };
         // The first address is usually a balancer. The others are used if it cannot be reached.
-        let asked = client.in_turn(Policy::Once, |endpoint, limit| {
-            client.ask_at(endpoint, &method, &path, body.as_ref(), None, limit)
+        let asked = client.try_endpoints(RetryPolicy::Once, |endpoint, limit| {
+            client.request_json(endpoint, &method, &path, body.as_ref(), None, limit)
         });
         match asked.await {
             // The player has no score yet.
@@ -209,26 +209,26 @@ impl Arena {
             {
                 Ok(())
             }
-            asked => asked.map(drop).map_err(RequestError::why),
+            asked => asked.map(drop).map_err(RequestError::reason),
         }
     }
 
     /// The sum of all players' scores.
-    async fn total(&self) -> Result<i64, Failure> {
+    async fn total_score(&self) -> Result<i64, Failure> {
         let path = format!("/v1/boards/{}/top?n={PLAYERS}", self.board);
-        let mut said = self.client.ask(&Method::GET, &path, None, None).await?;
-        let rows: Vec<Row> = read(said["rows"].take())?;
+        let mut said = self.client.request(&Method::GET, &path, None, None).await?;
+        let rows: Vec<Row> = from_json(said["rows"].take())?;
         Ok(rows.iter().map(|row| row.score).sum())
     }
 }
 
-fn tell(
+fn print_report(
     args: &BenchArgs,
     client: &Client,
     total: i64,
     took: Duration,
-    writes: &Seen,
-    reads: &Seen,
+    writes: &Stats,
+    reads: &Stats,
 ) -> Result<(), Failure> {
     let total = u64::try_from(total).unwrap_or_default();
     let acknowledged = writes.answered.len();
@@ -236,13 +236,13 @@ fn tell(
     let is_right = (acknowledged..=acknowledged + writes.failed).contains(&total);
     let kinds = [("writes", writes), ("reads", reads)];
     let kinds = kinds.into_iter().filter(|(_, seen)| seen.answered.len() + seen.failed > 0);
-    let per_second = |seen: &Seen| seen.answered.len() as f64 / took.as_secs_f64();
+    let per_second = |seen: &Stats| seen.answered.len() as f64 / took.as_secs_f64();
     if args.output == Output::Json {
         let kinds = kinds.map(|(kind, seen)| {
             let object = json!({
                 "per_second": per_second(seen), "answered": seen.answered.len(), "failed": seen.failed,
-                "p50_ms": seen.quantile(0.5), "p99_ms": seen.quantile(0.99),
-                "p999_ms": seen.quantile(0.999), "longest_ms": seen.quantile(1.0),
+                "p50_ms": seen.quantile_ms(0.5), "p99_ms": seen.quantile_ms(0.99),
+                "p999_ms": seen.quantile_ms(0.999), "longest_ms": seen.quantile_ms(1.0),
             });
             (kind.to_owned(), object)
         });
@@ -250,41 +250,40 @@ fn tell(
         told["seconds"] = json!(took.as_secs_f64());
         told["acknowledged"] = json!(acknowledged);
         told["on_the_board"] = json!(total);
-        say(&told.to_string());
+        print_line(&told.to_string());
     } else {
         let rows = kinds.map(|(kind, seen)| {
             let times =
-                [0.5, 0.99, 0.999, 1.0].map(|part| format!("{:.1} ms", seen.quantile(part)));
+                [0.5, 0.99, 0.999, 1.0].map(|part| format!("{:.1} ms", seen.quantile_ms(part)));
             let [p50, p99, p999, longest] = times;
             let rate = format!("{:.0}", per_second(seen));
             vec![kind.to_owned(), rate, p50, p99, p999, longest, seen.failed.to_string()]
         });
         let head = ["", "PER SECOND", "P50", "P99", "P99.9", "LONGEST", "FAILED"];
-        say(&table(&head, &rows.collect::<Vec<_>>()));
+        print_line(&format_table(&head, &rows.collect::<Vec<_>>()));
         let more = match total.saturating_sub(acknowledged) {
             0 => String::new(),
             more => format!(" ({more} of those that failed have counted)"),
         };
-        say(&format!("\n{acknowledged} scores acknowledged, {total} on the board{more}"));
+        print_line(&format!("\n{acknowledged} scores acknowledged, {total} on the board{more}"));
     }
     if let Some(why) = writes.why.as_ref().or(reads.why.as_ref()) {
-        progress(&format!("why the last of those failed: {why}"));
+        print_progress(&format!("why the last of those failed: {why}"));
     }
     let failed = |message: String| Err(Failure { exit_code: FAILED, message });
     if !is_right {
         return failed(format!("{total} on the board is not what was acknowledged"));
     }
     if acknowledged + reads.answered.len() == 0 {
-        return Err(
-            RequestError::NotSent(writes.why.clone().unwrap_or_default()).tell(client.guessing)
-        );
+        return Err(RequestError::NotSent(writes.why.clone().unwrap_or_default())
+            .to_failure(client.guessing));
     }
     Ok(())
 }
 
 /// Shows the progress each second.
 async fn show_progress(seconds: u64, answers: Arc<AtomicU64>) {
-    let bar = of_seconds(seconds);
+    let bar = seconds_bar(seconds);
     let mut before = 0;
     for _ in 0..seconds {
         sleep(Duration::from_secs(1)).await;

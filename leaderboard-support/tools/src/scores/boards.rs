@@ -5,17 +5,17 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use http::Method;
-use leaderboard_app_http::duration::in_words;
+use leaderboard_app_http::duration::format_duration;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
-use super::submit::{encoded, name, new_key, read};
+use super::submit::{from_json, new_idempotency_key, parse_name, percent_encode};
 use crate::client::Client;
 use crate::client::args::EndpointArgs;
-use crate::client::view::printable;
+use crate::client::view::sanitize;
 use crate::exit::{BAD_USAGE, FAILED, Failure};
-use crate::output::table::{or_dash, table, time};
-use crate::output::{Output, console, progress as tell, say};
+use crate::output::table::{format_table, format_timestamp, or_dash};
+use crate::output::{Output, console, print_line, print_progress as tell};
 
 const SET_HELP: &str = "\
 Creates the board, or changes only the given rules of an existing one. --operator,
@@ -55,7 +55,7 @@ enum BoardsCommand {
     /// List the seasons of a board: those that are open, then those that have ended
     Seasons {
         /// The board
-        #[arg(value_name = "BOARD", value_parser = name)]
+        #[arg(value_name = "BOARD", value_parser = parse_name)]
         board: String,
         /// Output format
         #[arg(short, long, value_name = "FORMAT", default_value = "text")]
@@ -65,7 +65,7 @@ enum BoardsCommand {
     #[command(after_help = SET_HELP)]
     Set {
         /// The board
-        #[arg(value_name = "BOARD", value_parser = name)]
+        #[arg(value_name = "BOARD", value_parser = parse_name)]
         board: String,
         #[command(flatten)]
         rules: Box<RulesArgs>,
@@ -73,7 +73,7 @@ enum BoardsCommand {
     /// Delete a board and all of its scores. Asks first if standard input is a terminal
     Delete {
         /// The board
-        #[arg(value_name = "BOARD", value_parser = name)]
+        #[arg(value_name = "BOARD", value_parser = parse_name)]
         board: String,
         /// Don't ask
         #[arg(short, long)]
@@ -106,7 +106,7 @@ struct RulesArgs {
     #[arg(long, value_name = "NAME")]
     season: Option<String>,
     /// Any of the board's rules, as JSON; a node's /docs page lists them
-    #[arg(long, value_name = "JSON", value_parser = object)]
+    #[arg(long, value_name = "JSON", value_parser = parse_json_object)]
     rules: Option<Map<String, Value>>,
 }
 
@@ -143,40 +143,44 @@ struct Season {
 
 pub(crate) async fn boards(args: &BoardsArgs) -> Result<(), Failure> {
     let client = args.endpoints.client()?;
-    let path = |board: &str| format!("/v1/boards/{}", encoded(board));
+    let path = |board: &str| format!("/v1/boards/{}", percent_encode(board));
     match &args.what {
         BoardsCommand::List { output } => {
-            let said = client.ask(&Method::GET, "/v1/boards", None, None).await?;
+            let said = client.request(&Method::GET, "/v1/boards", None, None).await?;
             match output {
-                Output::Json => say(&said.to_string()),
-                Output::Text => say(&list(&read(said)?)),
+                Output::Json => print_line(&said.to_string()),
+                Output::Text => print_line(&boards_table(&from_json(said)?)),
             }
         }
         BoardsCommand::Seasons { board, output } => {
             let path = format!("{}/seasons", path(board));
-            let said = client.ask(&Method::GET, &path, None, None).await?;
+            let said = client.request(&Method::GET, &path, None, None).await?;
             match output {
-                Output::Json => say(&said.to_string()),
-                Output::Text => say(&seasons(&read(said)?)),
+                Output::Json => print_line(&said.to_string()),
+                Output::Text => print_line(&seasons_table(&from_json(said)?)),
             }
         }
         BoardsCommand::Set { board, rules } => {
             let rules = rules.to_json()?;
             // Rules that are not given stay as they are, or get their defaults on a new board.
-            let there = client.ask(&Method::GET, "/v1/boards", None, None).await?;
-            let there: Boards = read(there)?;
+            let there = client.request(&Method::GET, "/v1/boards", None, None).await?;
+            let there: Boards = from_json(there)?;
             let is_there = there.boards.iter().any(|it| it.board == *board);
             let method = if is_there { Method::PATCH } else { Method::PUT };
-            client.ask(&method, &path(board), Some(&rules), Some(&new_key())).await?;
-            say(&format!("{board} is {}", if is_there { "changed" } else { "there" }));
+            client
+                .request(&method, &path(board), Some(&rules), Some(&new_idempotency_key()))
+                .await?;
+            print_line(&format!("{board} is {}", if is_there { "changed" } else { "there" }));
         }
         BoardsCommand::Delete { board, yes } => {
-            if !yes && console::is_terminal(&io::stdin()) && !confirms(board) {
-                let message = format!("{} stays as it is", printable(board));
+            if !yes && console::is_terminal(&io::stdin()) && !prompt_confirmation(board) {
+                let message = format!("{} stays as it is", sanitize(board));
                 return Err(Failure { exit_code: FAILED, message });
             }
-            client.ask(&Method::DELETE, &path(board), None, Some(&new_key())).await?;
-            say(&format!("{board} is deleted"));
+            client
+                .request(&Method::DELETE, &path(board), None, Some(&new_idempotency_key()))
+                .await?;
+            print_line(&format!("{board} is deleted"));
         }
         BoardsCommand::ResetTime => reset_time(&client).await?,
     }
@@ -184,8 +188,8 @@ pub(crate) async fn boards(args: &BoardsArgs) -> Result<(), Failure> {
 }
 
 /// Asks for the name of the board, which nobody types by mistake.
-fn confirms(board: &str) -> bool {
-    let shown = printable(board);
+fn prompt_confirmation(board: &str) -> bool {
+    let shown = sanitize(board);
     tell(&format!("This deletes {shown} and all of its scores, for good. Type its name to go on:"));
     let mut typed = String::new();
     io::stdin().read_line(&mut typed).is_ok() && typed.trim_end_matches(['\r', '\n']) == board
@@ -193,24 +197,24 @@ fn confirms(board: &str) -> bool {
 
 /// Tries the leader first: only it knows the clocks of all nodes.
 async fn reset_time(client: &Client) -> Result<(), Failure> {
-    let (view, _) = client.describe_by_leader().await?;
+    let (view, _) = client.fetch_leader_view().await?;
     let leader = view.leader.and_then(|leader| view.member(leader)?.http.as_ref()?.parse().ok());
     let mut client = client.clone();
     client.endpoints.splice(0..0, leader);
     let path = "/v1/cluster/time:reset";
-    let done = client.operate(&Method::POST, path, None, client.timeout).await;
-    let done = done.map_err(|request_error| request_error.tell(client.guessing))?;
+    let done = client.admin_request(&Method::POST, path, None, client.timeout).await;
+    let done = done.map_err(|request_error| request_error.to_failure(client.guessing))?;
     match done["ahead_seconds"].as_u64().unwrap_or_default() {
-        0 => say("the boards' time is correct: nothing to do"),
+        0 => print_line("the boards' time is correct: nothing to do"),
         ahead => {
-            let ahead = in_words(Duration::from_secs(ahead));
-            say(&format!("the boards were {ahead} ahead; their time is correct again"));
+            let ahead = format_duration(Duration::from_secs(ahead));
+            print_line(&format!("the boards were {ahead} ahead; their time is correct again"));
         }
     }
     Ok(())
 }
 
-fn list(Boards { boards }: &Boards) -> String {
+fn boards_table(Boards { boards }: &Boards) -> String {
     let rows = boards.iter().map(|it| {
         let seasons: Vec<&str> = it.windows.iter().chain(&it.season).map(String::as_str).collect();
         vec![
@@ -224,20 +228,20 @@ fn list(Boards { boards }: &Boards) -> String {
         ]
     });
     let head = ["BOARD", "PLAYERS", "OPERATOR", "ORDER", "RANKING", "CAPACITY", "SEASONS"];
-    table(&head, &rows.collect::<Vec<_>>())
+    format_table(&head, &rows.collect::<Vec<_>>())
 }
 
-fn seasons(Seasons { seasons }: &Seasons) -> String {
+fn seasons_table(Seasons { seasons }: &Seasons) -> String {
     let rows = seasons.iter().map(|it| {
         vec![
             it.season.clone(),
             it.players.to_string(),
             if it.open { "open" } else { "ended" }.to_owned(),
-            time(it.from_ms),
-            or_dash(it.until_ms.map(time)),
+            format_timestamp(it.from_ms),
+            or_dash(it.until_ms.map(format_timestamp)),
         ]
     });
-    table(&["SEASON", "PLAYERS", "STATE", "FROM", "UNTIL"], &rows.collect::<Vec<_>>())
+    format_table(&["SEASON", "PLAYERS", "STATE", "FROM", "UNTIL"], &rows.collect::<Vec<_>>())
 }
 
 impl RulesArgs {
@@ -261,6 +265,6 @@ impl RulesArgs {
     }
 }
 
-fn object(text: &str) -> Result<Map<String, Value>, String> {
+fn parse_json_object(text: &str) -> Result<Map<String, Value>, String> {
     serde_json::from_str(text).map_err(|error| format!("it must be a JSON object: {error}"))
 }

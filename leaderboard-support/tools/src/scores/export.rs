@@ -6,9 +6,9 @@ use std::path::{Path, PathBuf};
 use clap::{Args, ValueEnum as _};
 use leaderboard_app_score_files::{Format, Hints, Reader};
 
-use super::submit::{encoded, name};
+use super::submit::{parse_name, percent_encode};
 use crate::client::args::EndpointArgs;
-use crate::client::download::{ORDINARY, download, pour};
+use crate::client::download::{ORDINARY, download, download_to_stdout};
 use crate::exit::{BAD_USAGE, FAILED, Failure};
 
 pub(crate) const EXPORT_HELP: &str = "\
@@ -25,7 +25,7 @@ Examples:
 #[derive(Clone, Debug, Args)]
 pub(crate) struct ExportArgs {
     /// The board
-    #[arg(value_name = "BOARD", value_parser = name)]
+    #[arg(value_name = "BOARD", value_parser = parse_name)]
     board: String,
     /// File to create; it must not exist yet. `-` is standard output
     #[arg(value_name = "FILE", default_value = "-")]
@@ -61,23 +61,23 @@ pub(crate) async fn export(args: &ExportArgs) -> Result<(), Failure> {
         let message = "--format redis is only for import: use csv, tsv, json or jsonl".to_owned();
         return Err(Failure { exit_code: BAD_USAGE, message });
     }
-    let season = args.season.as_deref().map(|season| format!("&season={}", encoded(season)));
+    let season = args.season.as_deref().map(|season| format!("&season={}", percent_encode(season)));
     let path = format!(
         "/v1/boards/{}/export?format={}{}",
-        encoded(&args.board),
+        percent_encode(&args.board),
         format.to_possible_value().expect("none is hidden").get_name(),
         season.unwrap_or_default(),
     );
     let exported = if args.file == Path::new("-") {
-        pour(&client, &path, true).await
+        download_to_stdout(&client, &path, true).await
     } else {
-        download(&client, &path, &args.file, ORDINARY, |file| check(file, format)).await
+        download(&client, &path, &args.file, ORDINARY, |file| verify_export(file, format)).await
     };
-    exported.map_err(|request_error| request_error.tell(client.guessing))
+    exported.map_err(|request_error| request_error.to_failure(client.guessing))
 }
 
 /// Reads the file as an import would, and counts the players.
-fn check(file: &Path, format: Format) -> Result<String, Failure> {
+fn verify_export(file: &Path, format: Format) -> Result<String, Failure> {
     let failed = |why: String| Failure {
         exit_code: FAILED,
         message: format!("the file could not be read again: {why}"),

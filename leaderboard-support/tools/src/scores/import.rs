@@ -13,22 +13,26 @@ use bytes::Bytes;
 use clap::Args;
 use http::Method;
 use indicatif::ProgressBar;
-use leaderboard_app_score_files::{BadRow, DecimalMark, Fault, Format, Hints, Reader, Row, Writer};
+use leaderboard_app_score_files::{
+    BadRow, DecimalMark, Format, Hints, Reader, Row, RowError, Writer,
+};
 use leaderboard_app_state::log::change::SCORES_MAX;
 use serde::Deserialize;
 use serde_json::json;
 use xxhash_rust::xxh3::{Xxh3, xxh3_128};
 
-use super::submit::{encoded, name, new_key, not_ours, read};
+use super::submit::{
+    from_json, new_idempotency_key, parse_name, percent_encode, unexpected_response,
+};
 use crate::client::Client;
-use crate::client::addresses::Policy;
 use crate::client::args::EndpointArgs;
+use crate::client::failover::RetryPolicy;
 use crate::client::request_error::RequestError;
 use crate::exit::{BAD_USAGE, FAILED, Failure};
-use crate::output::{progress as tell, progress, say};
+use crate::output::{print_line, print_progress as tell, progress};
 
-mod unfinished;
-use unfinished::{BadRows, Checkpoint, Unfinished, beside, failure};
+mod checkpoint;
+use checkpoint::{BadRowsFile, Checkpoint, ImportProgress, file_failure, path_with_suffix};
 
 pub(crate) const IMPORT_HELP: &str = "\
 The file is CSV, TSV, JSON, JSON lines, or what `redis-cli zrange KEY 0 -1 withscores`
@@ -45,7 +49,7 @@ Examples:
   redis-cli zrevrange race 0 -1 withscores | leaderboard import race -";
 
 /// How long an import waits for a cluster that does not answer.
-const PATIENCE: Duration = Duration::from_secs(60);
+const RETRY_TIMEOUT: Duration = Duration::from_secs(60);
 const PAUSE: Duration = Duration::from_millis(200);
 
 /// The end of the name of a list of refused rows.
@@ -58,7 +62,7 @@ const BATCH_BYTES_MAX: usize = 512 << 10;
 #[derive(Clone, Debug, Args)]
 pub(crate) struct ImportArgs {
     /// The board, which must exist
-    #[arg(value_name = "BOARD", value_parser = name)]
+    #[arg(value_name = "BOARD", value_parser = parse_name)]
     board: String,
     /// The file; `-` is standard input
     #[arg(value_name = "FILE")]
@@ -100,7 +104,7 @@ struct Board {
 impl Board {
     /// The log index at which the board was created. All idempotency keys depend on it, so without
     /// it, a repeated import would count twice.
-    fn created(&self) -> Result<u64, Failure> {
+    fn require_created_index(&self) -> Result<u64, Failure> {
         self.created_index.ok_or_else(|| Failure {
             exit_code: FAILED,
             message: "the node runs an older version, with which rows could count twice: upgrade \
@@ -112,12 +116,12 @@ impl Board {
 
 #[derive(Deserialize)]
 struct Results {
-    results: Vec<Settled>,
+    results: Vec<RowResult>,
 }
 
 /// The result of a row.
 #[derive(Deserialize)]
-struct Settled {
+struct RowResult {
     index: Option<u64>,
     error: Option<Reason>,
 }
@@ -129,16 +133,16 @@ struct Reason {
 
 pub(crate) async fn import(args: &ImportArgs) -> Result<(), Failure> {
     if args.file.is_dir() {
-        return Err(failure(&args.file, &io::ErrorKind::IsADirectory.into()));
+        return Err(file_failure(&args.file, &io::ErrorKind::IsADirectory.into()));
     }
-    let client = args.endpoints.client()?.keeping(1);
-    let path = format!("/v1/boards/{}", encoded(&args.board));
-    let board: Board = read(client.ask(&Method::GET, &path, None, None).await?)?;
-    let created = board.created()?;
-    let (cluster, _) = client.describe_any().await?;
+    let client = args.endpoints.client()?.with_pool_size(1);
+    let path = format!("/v1/boards/{}", percent_encode(&args.board));
+    let board: Board = from_json(client.request(&Method::GET, &path, None, None).await?)?;
+    let created = board.require_created_index()?;
+    let (cluster, _) = client.fetch_any_view().await?;
     let size = fs::metadata(&args.file).ok().filter(fs::Metadata::is_file).map(|file| file.len());
-    let bar = progress::of_bytes("importing", size);
-    let open = || File::open(&args.file).map_err(|error| failure(&args.file, &error));
+    let bar = progress::bytes_bar("importing", size);
+    let open = || File::open(&args.file).map_err(|error| file_failure(&args.file, &error));
     let input: Box<dyn Read> = if args.file == Path::new("-") {
         if io::stdin().is_terminal() {
             tell("reading from the terminal; Ctrl-D ends the input");
@@ -151,9 +155,9 @@ pub(crate) async fn import(args: &ImportArgs) -> Result<(), Failure> {
     let target = json!([args.board, created, args.season]).to_string();
     let counts_anyway = args.again || args.from_line.is_some();
     let source = match size {
-        _ if counts_anyway => new_key(),
+        _ if counts_anyway => new_idempotency_key(),
         // Another file may begin with the same rows.
-        Some(_) => hash_of(open()?).map_err(|error| failure(&args.file, &error))?,
+        Some(_) => hash_file(open()?).map_err(|error| file_failure(&args.file, &error))?,
         None => String::new(),
     };
     let target = format!("{:032x}{source}", xxh3_128(target.as_bytes()));
@@ -164,11 +168,11 @@ pub(crate) async fn import(args: &ImportArgs) -> Result<(), Failure> {
         path: format!("{path}/scores"),
         season: args.season.as_deref(),
         begun: cluster.commit_index,
-        note: size.map(|_| beside(&args.file, ".import")),
-        done: Unfinished { target, from_line, ..Unfinished::default() },
+        note: size.map(|_| path_with_suffix(&args.file, ".import")),
+        done: ImportProgress { target, from_line, ..ImportProgress::default() },
         counts_anyway,
         is_continued: false,
-        bad: BadRows::new(beside(&name, REFUSED)),
+        bad: BadRowsFile::new(path_with_suffix(&name, REFUSED)),
         bar,
     };
     let hints = Hints {
@@ -179,7 +183,7 @@ pub(crate) async fn import(args: &ImportArgs) -> Result<(), Failure> {
         score_column: args.score_column.clone(),
     };
     let input = import.bar.wrap_read(input);
-    let ended = match import.begin(args.from_line) {
+    let ended = match import.load_progress(args.from_line) {
         Ok(before) => import.run(input, hints, before).await,
         Err(failure) => Err(failure),
     };
@@ -187,7 +191,7 @@ pub(crate) async fn import(args: &ImportArgs) -> Result<(), Failure> {
     import.report(ended, &name)
 }
 
-fn hash_of(mut file: File) -> io::Result<String> {
+fn hash_file(mut file: File) -> io::Result<String> {
     let (mut hash, mut piece) = (Xxh3::new(), vec![0; 256 << 10]);
     loop {
         match file.read(&mut piece)? {
@@ -206,11 +210,11 @@ struct Import<'a> {
     begun: u64,
     /// The file that notes how far it is.
     note: Option<PathBuf>,
-    done: Unfinished,
+    done: ImportProgress,
     /// The rows count also if an earlier import has brought them, so the keys are random.
     counts_anyway: bool,
     is_continued: bool,
-    bad: BadRows,
+    bad: BadRowsFile,
     bar: ProgressBar,
 }
 
@@ -230,7 +234,7 @@ impl Batch {
 
     fn push(&mut self, row: Row) {
         let metadata = row.metadata.as_deref();
-        self.writer.row(&row.player, row.score, metadata, &mut self.json);
+        self.writer.write_row(&row.player, row.score, metadata, &mut self.json);
         self.rows.push(row);
     }
 
@@ -239,9 +243,9 @@ impl Batch {
     }
 
     /// The rows, and the request with them.
-    fn end(self, season: Option<&str>) -> (Vec<Row>, Bytes) {
+    fn finish(self, season: Option<&str>) -> (Vec<Row>, Bytes) {
         let Self { rows, mut json, writer } = self;
-        writer.end(&mut json);
+        writer.finish(&mut json);
         if let Some(season) = season {
             json.extend_from_slice(format!(",\"season\":{}", json!(season)).as_bytes());
         }
@@ -252,7 +256,7 @@ impl Batch {
 
 impl Checkpoint {
     /// The place after these rows.
-    fn after(&self, rows: &[Row], request: &Bytes, target: &str) -> Self {
+    fn advanced_by(&self, rows: &[Row], request: &Bytes, target: &str) -> Self {
         let mut hash = Xxh3::new();
         hash.update(target.as_bytes());
         hash.update(self.hash.as_bytes());
@@ -264,12 +268,12 @@ impl Checkpoint {
         }
     }
 
-    fn key(&self) -> String {
+    fn idempotency_key(&self) -> String {
         format!("import-{}", self.hash)
     }
 }
 
-fn changed_file(done: &Checkpoint) -> Failure {
+fn changed_file_failure(done: &Checkpoint) -> Failure {
     let message = format!(
         "the file or an option has changed since the import was interrupted. The rows up to line {} had \
          counted, and up to {SCORES_MAX} more may have. Restore what was changed and run the command again, or see which rows \
@@ -281,9 +285,9 @@ fn changed_file(done: &Checkpoint) -> Failure {
 
 impl Import<'_> {
     /// The import that this one continues, if one was interrupted.
-    fn begin(&mut self, from_line: Option<u64>) -> Result<Option<Unfinished>, Failure> {
+    fn load_progress(&mut self, from_line: Option<u64>) -> Result<Option<ImportProgress>, Failure> {
         let Some(note) = &self.note else { return Ok(None) };
-        let before = Unfinished::read(note)?;
+        let before = ImportProgress::read(note)?;
         let before = before.filter(|it| from_line.is_none_or(|line| line == it.from_line));
         match before {
             Some(before) if before.target.starts_with(&self.done.target[..32]) => {
@@ -291,10 +295,10 @@ impl Import<'_> {
                 self.is_continued = true;
                 Ok(Some(before).filter(|before| before.place.rows > 0))
             }
-            Some(_) => Err(self.other_import()),
+            Some(_) => Err(self.other_import_failure()),
             // Otherwise a repetition would not even know the key of the first batch.
             None if self.counts_anyway => self.done.write(note).map(|()| None),
-            None => Unfinished::check_place(note).map(|()| None),
+            None => ImportProgress::check_writable(note).map(|()| None),
         }
     }
 
@@ -303,10 +307,10 @@ impl Import<'_> {
         &mut self,
         input: impl Read,
         hints: Hints,
-        mut before: Option<Unfinished>,
+        mut before: Option<ImportProgress>,
     ) -> Result<(), Failure> {
         let from_line = self.done.from_line;
-        let fault = |fault: Fault| Failure { exit_code: FAILED, message: fault.to_string() };
+        let fault = |fault: RowError| Failure { exit_code: FAILED, message: fault.to_string() };
         let mut rows = Reader::open(input, hints).map_err(fault)?;
         if let Some(line) = rows.guessed_header() {
             tell(&format!("the rows begin after line {line}: what is above does not count"));
@@ -317,28 +321,29 @@ impl Import<'_> {
             let is_over = next.is_none();
             match next {
                 Some(Ok(row)) if row.line >= from_line => batch.push(row),
-                Some(Err(Fault::Row(row))) if before.is_none() && row.line >= from_line => {
+                Some(Err(RowError::Row(row))) if before.is_none() && row.line >= from_line => {
                     self.bad.add(&row, &mut self.done)?;
                 }
-                Some(Ok(_) | Err(Fault::Row(_))) | None => {}
+                Some(Ok(_) | Err(RowError::Row(_))) | None => {}
                 Some(Err(other)) => return Err(fault(other)),
             }
             if batch.is_full() || is_over && !batch.rows.is_empty() {
-                let (rows, request) = std::mem::replace(&mut batch, Batch::new()).end(self.season);
-                let place = self.done.place.after(&rows, &request, &self.done.target);
+                let (rows, request) =
+                    std::mem::replace(&mut batch, Batch::new()).finish(self.season);
+                let place = self.done.place.advanced_by(&rows, &request, &self.done.target);
                 match &before {
                     Some(it) if place.rows < it.place.rows => self.done.place = place,
                     Some(it) if place == it.place => {
-                        self.check_memory(it).await?;
+                        self.check_key_retained(it).await?;
                         self.done = it.clone();
                         before = None;
                     }
-                    Some(before) => return Err(changed_file(&before.place)),
+                    Some(before) => return Err(changed_file_failure(&before.place)),
                     None => self.submit(&rows, request, place).await?,
                 }
             }
             if is_over {
-                return before.map_or(Ok(()), |before| Err(changed_file(&before.place)));
+                return before.map_or(Ok(()), |before| Err(changed_file_failure(&before.place)));
             }
         }
     }
@@ -351,11 +356,12 @@ impl Import<'_> {
         place: Checkpoint,
     ) -> Result<(), Failure> {
         if self.note.is_some() {
-            self.check_reading(&place).await?;
+            self.check_same_parsing(&place).await?;
         }
-        let said = self.send(request, &place.key()).await;
-        let said = said.map_err(|request_error| request_error.tell(self.client.guessing))?;
-        let Results { results } = serde_json::from_slice(&said).map_err(|_| not_ours())?;
+        let said = self.send_with_retries(request, &place.idempotency_key()).await;
+        let said = said.map_err(|request_error| request_error.to_failure(self.client.guessing))?;
+        let Results { results } =
+            serde_json::from_slice(&said).map_err(|_| unexpected_response())?;
         for (row, settled) in rows.iter().zip(results) {
             if let Some(Reason { detail }) = settled.error {
                 let (line, player, score) = (row.line, row.player.clone(), row.score.to_string());
@@ -373,21 +379,28 @@ impl Import<'_> {
     }
 
     /// Sends a batch until a node has decided it, also through a restart of the cluster.
-    async fn send(&self, request: Bytes, key: &str) -> Result<Bytes, RequestError> {
-        let policy = Policy::UntilAnswered;
+    async fn send_with_retries(&self, request: Bytes, key: &str) -> Result<Bytes, RequestError> {
+        let policy = RetryPolicy::UntilAnswered;
         let begin = Instant::now();
         let mut is_waiting = false;
         loop {
-            let sent = self.client.in_turn(policy, |endpoint, limit| {
+            let sent = self.client.try_endpoints(policy, |endpoint, limit| {
                 let request = Some(request.clone());
-                self.client.ask_with(endpoint, &Method::POST, &self.path, request, Some(key), limit)
+                self.client.request_raw(
+                    endpoint,
+                    &Method::POST,
+                    &self.path,
+                    request,
+                    Some(key),
+                    limit,
+                )
             });
             match sent.await {
                 Err(request_error)
-                    if policy.continues_after(&request_error) && begin.elapsed() < PATIENCE =>
+                    if policy.should_retry(&request_error) && begin.elapsed() < RETRY_TIMEOUT =>
                 {
                     if !std::mem::replace(&mut is_waiting, true) {
-                        let (limit, why) = (PATIENCE.as_secs(), request_error.why());
+                        let (limit, why) = (RETRY_TIMEOUT.as_secs(), request_error.reason());
                         tell(&format!("waiting up to {limit} s for the cluster: {why}"));
                     }
                     tokio::time::sleep(PAUSE).await;
@@ -399,9 +412,9 @@ impl Import<'_> {
 
     /// Checks that the cluster still knows the last batch that was submitted, so that the next one, which
     /// may have arrived too, cannot count twice.
-    async fn check_memory(&self, before: &Unfinished) -> Result<(), Failure> {
+    async fn check_key_retained(&self, before: &ImportProgress) -> Result<(), Failure> {
         let place = &before.place;
-        if self.is_taken(&place.key(), &place.hash).await? {
+        if self.is_key_taken(&place.idempotency_key(), &place.hash).await? {
             return Ok(());
         }
         let message = format!(
@@ -416,15 +429,15 @@ impl Import<'_> {
 
     /// Checks that no earlier import has read the next batch of the same file in another way, with
     /// another encoding or column: the batch would have another key, and its rows count again.
-    async fn check_reading(&self, next: &Checkpoint) -> Result<(), Failure> {
-        let Unfinished { target, place, .. } = &self.done;
+    async fn check_same_parsing(&self, next: &Checkpoint) -> Result<(), Failure> {
+        let ImportProgress { target, place, .. } = &self.done;
         let file = format!("{target}{}", place.rows);
         let key = format!("import-of-{:032x}", xxh3_128(file.as_bytes()));
-        if !self.is_taken(&key, &next.hash).await? {
+        if !self.is_key_taken(&key, &next.hash).await? {
             return Ok(());
         }
         if self.is_continued {
-            return Err(changed_file(place));
+            return Err(changed_file_failure(place));
         }
         let message = "the file was imported to this board before, with other options. Rows that counted \
                        then would count twice. Use the options of before; or --again, if none counted, or \
@@ -435,35 +448,35 @@ impl Import<'_> {
     /// Asks under `key`, with a request that contains `name`. True if the key was used for something
     /// else; otherwise the cluster now remembers this request, which changes nothing: it is for a
     /// season that does not exist.
-    async fn is_taken(&self, key: &str, name: &str) -> Result<bool, Failure> {
+    async fn is_key_taken(&self, key: &str, name: &str) -> Result<bool, Failure> {
         let season = format!("no-{name}");
         let probe = json!({ "scores": [{ "player": "-", "score": 0 }], "season": season });
-        match self.send(probe.to_string().into(), key).await {
+        match self.send_with_retries(probe.to_string().into(), key).await {
             Err(RequestError::Refused(refusal)) if refusal.code == "idempotency_key_reused" => {
                 Ok(true)
             }
             Err(RequestError::Refused(refusal)) if refusal.code == "season_over" => Ok(false),
-            Err(request_error) => Err(request_error.tell(self.client.guessing)),
-            Ok(_) => Err(not_ours()),
+            Err(request_error) => Err(request_error.to_failure(self.client.guessing)),
+            Ok(_) => Err(unexpected_response()),
         }
     }
 
-    fn note_name(&self) -> String {
+    fn progress_file_name(&self) -> String {
         self.note.as_ref().map(|note| note.display().to_string()).unwrap_or_default()
     }
 
-    fn other_import(&self) -> Failure {
+    fn other_import_failure(&self) -> Failure {
         let message = format!(
             "{} is from an unfinished import of this file to another board or season. Finish that \
              one first, or delete this note to give it up",
-            self.note_name()
+            self.progress_file_name()
         );
         Failure { exit_code: BAD_USAGE, message }
     }
 
     /// Says what has counted, and what to do about the rest.
     fn report(&mut self, ended: Result<(), Failure>, file: &Path) -> Result<(), Failure> {
-        let Unfinished { counted, repeated, refused, .. } = self.done;
+        let ImportProgress { counted, repeated, refused, .. } = self.done;
         if let Err(Failure { exit_code, message }) = ended {
             if self.done.place.rows == 0 {
                 self.bad.discard(); // The next attempt reads them again.
@@ -475,14 +488,14 @@ impl Import<'_> {
             return Err(Failure { exit_code, message: format!("{message}{advice}") });
         }
         let is_list = self.note.is_some() && file.to_string_lossy().ends_with(REFUSED);
-        let renamed = if refused > 0 && is_list { self.bad.replace(file) } else { None };
+        let renamed = if refused > 0 && is_list { self.bad.replace_input(file) } else { None };
         if let Some(note) = &self.note {
             let _ = fs::remove_file(note);
         }
         // After an interruption, they are those that this import had submitted before it.
         let earlier = if self.is_continued { 0 } else { repeated };
         let counted = counted - earlier;
-        say(&format!("{}: {counted} counted, {refused} refused", file.display()));
+        print_line(&format!("{}: {counted} counted, {refused} refused", file.display()));
         if refused > 0 {
             tell(&format!(
                 "{} lists the refused rows with the reasons: correct them there, and import it",
@@ -509,8 +522,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_node_that_does_not_say_when_a_board_was_created_is_refused() {
-        let created = |said: Value| read::<Board>(said).unwrap().created();
+    fn board_without_created_index_is_rejected() {
+        let created = |said: Value| from_json::<Board>(said).unwrap().require_created_index();
         assert_eq!(created(json!({ "board": "race", "created_index": 7 })).ok(), Some(7));
         let failure = created(json!({ "board": "race" })).unwrap_err();
         assert!(failure.message.contains("upgrade all nodes first"), "{}", failure.message);

@@ -4,11 +4,11 @@ use clap::{Args, Subcommand};
 use http::Method;
 use serde_json::json;
 
-use super::submit::{ScoreArgs, encoded, name, new_key, receipt};
+use super::submit::{ScoreArgs, format_receipt, new_idempotency_key, parse_name, percent_encode};
 use crate::client::args::EndpointArgs;
-use crate::client::view::printable;
+use crate::client::view::sanitize;
 use crate::exit::Failure;
-use crate::output::say;
+use crate::output::print_line;
 
 const SET_HELP: &str = "\
 The board's rules don't matter: the player has exactly this score afterwards. Only one
@@ -52,30 +52,30 @@ enum PlayersCommand {
         #[command(flatten)]
         new: ScoreArgs,
         /// day, week, month, current, or a season's name [default: all time]
-        #[arg(long, value_name = "SEASON", value_parser = name)]
+        #[arg(long, value_name = "SEASON", value_parser = parse_name)]
         season: Option<String>,
     },
     /// Rename a player on all boards
     #[command(after_help = RENAME_HELP)]
     Rename {
         /// Name of the player
-        #[arg(value_name = "PLAYER", value_parser = name)]
+        #[arg(value_name = "PLAYER", value_parser = parse_name)]
         player: String,
         /// The new name
-        #[arg(value_name = "NAME", value_parser = name)]
+        #[arg(value_name = "NAME", value_parser = parse_name)]
         to: String,
     },
     /// Remove a player
     #[command(after_help = REMOVE_HELP)]
     Remove {
         /// Name of the player
-        #[arg(value_name = "PLAYER", value_parser = name)]
+        #[arg(value_name = "PLAYER", value_parser = parse_name)]
         player: String,
         /// Only from this board
-        #[arg(long, value_name = "BOARD", value_parser = name)]
+        #[arg(long, value_name = "BOARD", value_parser = parse_name)]
         board: Option<String>,
         /// Only from this season of the board: day, week, month, current, or its name
-        #[arg(long, value_name = "SEASON", value_parser = name, requires = "board")]
+        #[arg(long, value_name = "SEASON", value_parser = parse_name, requires = "board")]
         season: Option<String>,
     },
 }
@@ -83,11 +83,11 @@ enum PlayersCommand {
 pub(crate) async fn players(args: &PlayersArgs) -> Result<(), Failure> {
     let client = args.endpoints.client()?;
     let on_board = |board: &str, player: &str, season: &Option<String>| {
-        let season = season.as_deref().map(|season| format!("?season={}", encoded(season)));
-        let (board, player) = (encoded(board), encoded(player));
+        let season = season.as_deref().map(|season| format!("?season={}", percent_encode(season)));
+        let (board, player) = (percent_encode(board), percent_encode(player));
         format!("/v1/boards/{board}/players/{player}{}", season.unwrap_or_default())
     };
-    let everywhere = |player: &str| format!("/v1/players/{}", encoded(player));
+    let everywhere = |player: &str| format!("/v1/players/{}", percent_encode(player));
     let (method, path, body) = match &args.what {
         PlayersCommand::Set { new, season } => {
             let body = json!({ "score": new.score, "metadata": new.metadata });
@@ -101,17 +101,17 @@ pub(crate) async fn players(args: &PlayersArgs) -> Result<(), Failure> {
             None => (Method::DELETE, everywhere(player), None),
         },
     };
-    let said = client.ask(&method, &path, body.as_ref(), Some(&new_key())).await?;
-    say(&match &args.what {
+    let said = client.request(&method, &path, body.as_ref(), Some(&new_idempotency_key())).await?;
+    print_line(&match &args.what {
         PlayersCommand::Set { .. } => {
             // Maybe the name has a mistake.
             let is_new = said["previous"].is_null();
-            receipt(said)? + if is_new { ", and was not there before" } else { "" }
+            format_receipt(said)? + if is_new { ", and was not there before" } else { "" }
         }
         PlayersCommand::Rename { player, to } => {
-            format!("{} is {} now", printable(player), printable(to))
+            format!("{} is {} now", sanitize(player), sanitize(to))
         }
-        PlayersCommand::Remove { player, .. } => format!("{} is removed", printable(player)),
+        PlayersCommand::Remove { player, .. } => format!("{} is removed", sanitize(player)),
     });
     Ok(())
 }

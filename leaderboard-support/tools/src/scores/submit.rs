@@ -10,10 +10,10 @@ use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
 use crate::client::args::EndpointArgs;
-use crate::client::view::printable;
+use crate::client::view::sanitize;
 use crate::exit::{FAILED, Failure};
-use crate::output::table::table;
-use crate::output::{Output, progress, say};
+use crate::output::table::format_table;
+use crate::output::{Output, print_line, print_progress};
 
 /// Characters that need no escape in a path segment or a query.
 const PLAIN: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
@@ -44,16 +44,16 @@ Examples:
 #[derive(Clone, Debug, Args)]
 pub(crate) struct ScoreArgs {
     /// The board
-    #[arg(value_name = "BOARD", value_parser = name)]
+    #[arg(value_name = "BOARD", value_parser = parse_name)]
     pub(crate) board: String,
     /// Name of the player
-    #[arg(value_name = "PLAYER", value_parser = name)]
+    #[arg(value_name = "PLAYER", value_parser = parse_name)]
     pub(crate) player: String,
     /// A whole number from -9007199254740991 to 9007199254740991
-    #[arg(value_name = "SCORE", value_parser = score, allow_negative_numbers = true)]
+    #[arg(value_name = "SCORE", value_parser = parse_score, allow_negative_numbers = true)]
     pub(crate) score: i64,
     /// JSON to store with the score; the board limits its size
-    #[arg(long, value_name = "JSON", value_parser = metadata)]
+    #[arg(long, value_name = "JSON", value_parser = parse_metadata)]
     pub(crate) metadata: Option<Value>,
 }
 
@@ -79,7 +79,7 @@ pub(crate) struct SubmitArgs {
 #[derive(Clone, Debug, Args)]
 pub(crate) struct RankingArgs {
     /// The board
-    #[arg(value_name = "BOARD", value_parser = name)]
+    #[arg(value_name = "BOARD", value_parser = parse_name)]
     pub(crate) board: String,
     /// day, week, month, current, or a season's name [default: all time]
     #[arg(long, value_name = "SEASON")]
@@ -107,7 +107,7 @@ pub(crate) struct RankArgs {
     #[command(flatten)]
     ranking: RankingArgs,
     /// Name of the player
-    #[arg(value_name = "PLAYER", value_parser = name)]
+    #[arg(value_name = "PLAYER", value_parser = parse_name)]
     player: String,
     /// Also show this many players above and below
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=100))]
@@ -141,9 +141,9 @@ struct Receipt {
 }
 
 /// The message about a submitted or corrected score.
-pub(crate) fn receipt(said: Value) -> Result<String, Failure> {
-    let Receipt { player, previous, score, improved, rank, of } = read(said)?;
-    let player = printable(&player);
+pub(crate) fn format_receipt(said: Value) -> Result<String, Failure> {
+    let Receipt { player, previous, score, improved, rank, of } = from_json(said)?;
+    let player = sanitize(&player);
     Ok(match (rank, previous) {
         (None, _) => format!(
             "{player} is not on the board, which keeps only the {of} best \
@@ -173,42 +173,42 @@ pub(crate) async fn submit(args: &SubmitArgs) -> Result<(), Failure> {
     if let Some(season) = &args.season {
         body["season"] = json!(season);
     }
-    let key = args.idempotency_key.clone().unwrap_or_else(new_key);
-    let path = format!("/v1/boards/{}/scores", encoded(&args.new.board));
-    let said = client.ask(&Method::POST, &path, Some(&body), Some(&key)).await?;
+    let key = args.idempotency_key.clone().unwrap_or_else(new_idempotency_key);
+    let path = format!("/v1/boards/{}/scores", percent_encode(&args.new.board));
+    let said = client.request(&Method::POST, &path, Some(&body), Some(&key)).await?;
     if args.output == Output::Json {
-        say(&said.to_string());
+        print_line(&said.to_string());
         return Ok(());
     }
-    say(&receipt(said)?);
+    print_line(&format_receipt(said)?);
     Ok(())
 }
 
 pub(crate) async fn top(args: &TopArgs) -> Result<(), Failure> {
     let client = args.endpoints.client()?;
     let path = args.ranking.path(&format!("top?n={}", args.n));
-    let said: Box<RawValue> = client.ask_for(&Method::GET, &path, None, None).await?;
+    let said: Box<RawValue> = client.request_as(&Method::GET, &path, None, None).await?;
     args.ranking.show(&said, None)
 }
 
 pub(crate) async fn rank(args: &RankArgs) -> Result<(), Failure> {
     let client = args.endpoints.client()?;
-    let player = format!("players/{}", encoded(&args.player));
+    let player = format!("players/{}", percent_encode(&args.player));
     if let Some(around) = args.around {
         let path = args.ranking.path(&format!("{player}/around?above={around}&below={around}"));
-        let said: Box<RawValue> = client.ask_for(&Method::GET, &path, None, None).await?;
+        let said: Box<RawValue> = client.request_as(&Method::GET, &path, None, None).await?;
         return args.ranking.show(&said, Some(&args.player));
     }
     let said: Box<RawValue> =
-        client.ask_for(&Method::GET, &args.ranking.path(&player), None, None).await?;
+        client.request_as(&Method::GET, &args.ranking.path(&player), None, None).await?;
     if args.ranking.output == Output::Json {
-        say(&one_line(&said));
+        print_line(&to_json_line(&said));
         return Ok(());
     }
     let PlayerRank { row: Row { rank, player, score }, of, percentile } =
-        serde_json::from_str(said.get()).map_err(|_| not_ours())?;
-    let player = printable(&player);
-    say(&format!(
+        serde_json::from_str(said.get()).map_err(|_| unexpected_response())?;
+    let player = sanitize(&player);
+    print_line(&format!(
         "{player} has {score}, rank {rank} of {of}, at least as good as {percentile:.1} % of the \
          players"
     ));
@@ -217,7 +217,7 @@ pub(crate) async fn rank(args: &RankArgs) -> Result<(), Failure> {
 
 /// An answer for `--output json`. Stored metadata may be more than a [`Value`] can hold, such as
 /// `1e999`; then it is the text of the node.
-fn one_line(said: &RawValue) -> String {
+fn to_json_line(said: &RawValue) -> String {
     let value = serde_json::from_str::<Value>(said.get());
     value.map_or_else(|_| said.get().replace(['\r', '\n'], " "), |value| value.to_string())
 }
@@ -226,31 +226,32 @@ impl RankingArgs {
     /// The path of a resource of this ranking.
     pub(crate) fn path(&self, what: &str) -> String {
         let joint = if what.contains('?') { '&' } else { '?' };
-        let season = self.season.as_deref().map(|name| format!("{joint}season={}", encoded(name)));
-        format!("/v1/boards/{}/{what}{}", encoded(&self.board), season.unwrap_or_default())
+        let season =
+            self.season.as_deref().map(|name| format!("{joint}season={}", percent_encode(name)));
+        format!("/v1/boards/{}/{what}{}", percent_encode(&self.board), season.unwrap_or_default())
     }
 
     fn show(&self, said: &RawValue, marked: Option<&str>) -> Result<(), Failure> {
         if self.output == Output::Json {
-            say(&one_line(said));
+            print_line(&to_json_line(said));
             return Ok(());
         }
         let Rows { of, rows: players } =
-            serde_json::from_str(said.get()).map_err(|_| not_ours())?;
+            serde_json::from_str(said.get()).map_err(|_| unexpected_response())?;
         if players.is_empty() {
-            progress("nobody has a score yet");
+            print_progress("nobody has a score yet");
             return Ok(());
         }
-        say(&rows(&players, marked));
+        print_line(&ranking_table(&players, marked));
         if of > players.len() as u64 {
-            progress(&format!("{} of {of} players", players.len()));
+            print_progress(&format!("{} of {of} players", players.len()));
         }
         Ok(())
     }
 }
 
 /// Formats players as a table, and marks one of them.
-pub(crate) fn rows(players: &[Row], marked: Option<&str>) -> String {
+pub(crate) fn ranking_table(players: &[Row], marked: Option<&str>) -> String {
     let widths = players.iter().map(|row| row.score.to_string().len());
     let width = widths.max().unwrap_or_default().max("SCORE".len());
     let cells = players.iter().map(|Row { rank, player, score }| {
@@ -258,11 +259,11 @@ pub(crate) fn rows(players: &[Row], marked: Option<&str>) -> String {
         vec![rank.to_string(), format!("{score:>width$}"), format!("{player}{mark}")]
     });
     // Numbers come first: they line up whatever script the names are in.
-    table(&["RANK", &format!("{:>width$}", "SCORE"), "PLAYER"], &cells.collect::<Vec<_>>())
+    format_table(&["RANK", &format!("{:>width$}", "SCORE"), "PLAYER"], &cells.collect::<Vec<_>>())
 }
 
 /// A new random idempotency key.
-pub(crate) fn new_key() -> String {
+pub(crate) fn new_idempotency_key() -> String {
     let random = match raft_env::is_simulated() {
         true => Ok((raft_env::random(), raft_env::random())),
         false => getrandom::u64().and_then(|high| Ok((high, getrandom::u64()?))),
@@ -271,29 +272,29 @@ pub(crate) fn new_key() -> String {
     format!("{high:016x}{low:016x}")
 }
 
-pub(crate) fn read<T: for<'a> Deserialize<'a>>(said: Value) -> Result<T, Failure> {
-    serde_json::from_value(said).map_err(|_| not_ours())
+pub(crate) fn from_json<T: for<'a> Deserialize<'a>>(said: Value) -> Result<T, Failure> {
+    serde_json::from_value(said).map_err(|_| unexpected_response())
 }
 
 /// The failure for an answer that no node of ours would give.
-pub(crate) fn not_ours() -> Failure {
+pub(crate) fn unexpected_response() -> Failure {
     let message = "the answer is not from a leaderboard: check the address and the version";
     Failure { exit_code: FAILED, message: message.to_owned() }
 }
 
-pub(crate) fn encoded(text: &str) -> String {
+pub(crate) fn percent_encode(text: &str) -> String {
     utf8_percent_encode(text, PLAIN).to_string()
 }
 
-pub(crate) fn name(text: &str) -> Result<String, String> {
+pub(crate) fn parse_name(text: &str) -> Result<String, String> {
     types::checked(text).map(str::to_owned).map_err(|error| format!("a name {error}"))
 }
 
-pub(crate) fn score(text: &str) -> Result<i64, String> {
-    let score = integer::whole(text).ok().flatten().and_then(Score::new).map(Score::get);
+pub(crate) fn parse_score(text: &str) -> Result<i64, String> {
+    let score = integer::parse_integer(text).ok().flatten().and_then(Score::new).map(Score::get);
     score.ok_or_else(|| "a score is a whole number within ±9007199254740991".to_owned())
 }
 
-pub(crate) fn metadata(text: &str) -> Result<Value, String> {
+pub(crate) fn parse_metadata(text: &str) -> Result<Value, String> {
     serde_json::from_str(text).map_err(|error| format!("it must be JSON: {error}"))
 }

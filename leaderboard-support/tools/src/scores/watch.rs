@@ -10,13 +10,13 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
-use super::submit::{Row, TopArgs, read, rows};
-use crate::client::addresses::Policy;
+use super::submit::{Row, TopArgs, from_json, ranking_table};
+use crate::client::failover::RetryPolicy;
 use crate::client::request_error::RequestError;
-use crate::client::view::printable;
+use crate::client::view::sanitize;
 use crate::client::{Client, next_frame};
 use crate::exit::{FAILED, Failure};
-use crate::output::{Output, console, progress, say};
+use crate::output::{Output, console, print_line, print_progress};
 
 pub(crate) const WATCH_HELP: &str = "\
 On a terminal the ranking is redrawn in place; otherwise each change is a line. If
@@ -39,7 +39,7 @@ const EVENT_BYTES_MAX: usize = 1 << 20;
 
 /// The ranking, as far as it is known.
 #[derive(Default)]
-struct Watched {
+struct LiveRanking {
     /// The log index that the list reflects.
     index: Option<u64>,
     ranking: String,
@@ -55,12 +55,12 @@ struct SnapshotEvent {
 #[derive(Deserialize)]
 struct Delta {
     gone: Vec<String>,
-    rows: Vec<Moved>,
+    rows: Vec<MovedRow>,
 }
 
 /// A player who now ranks after `at` others.
 #[derive(Deserialize)]
-struct Moved {
+struct MovedRow {
     at: usize,
     player: String,
     score: i64,
@@ -68,29 +68,33 @@ struct Moved {
 
 pub(crate) async fn watch(args: &TopArgs) -> Result<(), Failure> {
     let client = &args.endpoints.client()?;
-    let watched = &RefCell::new(Watched::default());
+    let watched = &RefCell::new(LiveRanking::default());
     let mut interrupted = std::pin::pin!(console::ctrl_c());
     let following = async {
         loop {
-            let followed = client.in_turn(Policy::UntilAnswered, |endpoint, limit| async move {
-                let before = watched.borrow().index;
-                let followed = follow(client, endpoint, args, watched, limit).await;
-                if matches!(followed, Err(RequestError::Broken(_)))
-                    && watched.borrow().index != before
-                {
-                    progress(&format!("{endpoint} stopped answering; trying the next"));
-                }
-                followed
-            });
+            let followed =
+                client.try_endpoints(RetryPolicy::UntilAnswered, |endpoint, limit| async move {
+                    let before = watched.borrow().index;
+                    let followed = subscribe(client, endpoint, args, watched, limit).await;
+                    if matches!(followed, Err(RequestError::Broken(_)))
+                        && watched.borrow().index != before
+                    {
+                        print_progress(&format!("{endpoint} stopped answering; trying the next"));
+                    }
+                    followed
+                });
             match followed.await {
                 // At the start, the addresses are probably wrong; later, the cluster may come back.
                 Err(request_error)
                     if watched.borrow().index.is_some()
-                        && Policy::UntilAnswered.continues_after(&request_error) =>
+                        && RetryPolicy::UntilAnswered.should_retry(&request_error) =>
                 {
                     sleep(PAUSE).await;
                 }
-                ended => return ended.map_err(|request_error| request_error.tell(client.guessing)),
+                ended => {
+                    return ended
+                        .map_err(|request_error| request_error.to_failure(client.guessing));
+                }
             }
         }
     };
@@ -101,26 +105,28 @@ pub(crate) async fn watch(args: &TopArgs) -> Result<(), Failure> {
 }
 
 /// Shows the events from one address until nothing more will come.
-async fn follow(
+async fn subscribe(
     client: &Client,
     endpoint: &str,
     args: &TopArgs,
-    watched: &RefCell<Watched>,
+    watched: &RefCell<LiveRanking>,
     limit: Duration,
 ) -> Result<(), RequestError> {
     let path = args.ranking.path(&format!("stream?n={}", args.n));
     let seen = watched.borrow().index.map(|index| index.to_string());
-    let mut body = client.open(endpoint, &path, seen.as_deref(), limit).await?;
+    let mut body = client.open_stream(endpoint, &path, seen.as_deref(), limit).await?;
     let mut bytes = BytesMut::new();
     while let Some(frame) = next_frame(&mut body, SILENCE_MAX).await? {
         bytes.extend_from_slice(&frame);
         if bytes.len() > EVENT_BYTES_MAX {
             return Err(RequestError::Broken("it sent something other than a ranking".to_owned()));
         }
-        while let Some(event) = next(&mut bytes) {
-            let end = args.take(&mut watched.borrow_mut(), &event).map_err(RequestError::Failed)?;
+        while let Some(event) = take_event(&mut bytes) {
+            let end = args
+                .handle_event(&mut watched.borrow_mut(), &event)
+                .map_err(RequestError::Failed)?;
             if let Some(why) = end {
-                progress(&why);
+                print_progress(&why);
                 return Ok(());
             }
         }
@@ -136,7 +142,7 @@ struct Event {
 }
 
 /// Removes the next complete event from the buffer, if there is one.
-fn next(bytes: &mut BytesMut) -> Option<Event> {
+fn take_event(bytes: &mut BytesMut) -> Option<Event> {
     loop {
         let end = bytes.windows(2).position(|two| two == b"\n\n")?;
         let block = bytes.split_to(end + 2);
@@ -155,7 +161,11 @@ fn next(bytes: &mut BytesMut) -> Option<Event> {
 
 impl TopArgs {
     /// Shows what has changed. Returns a reason if nothing more will come.
-    fn take(&self, watched: &mut Watched, event: &Event) -> Result<Option<String>, Failure> {
+    fn handle_event(
+        &self,
+        watched: &mut LiveRanking,
+        event: &Event,
+    ) -> Result<Option<String>, Failure> {
         let unreadable = |_| Failure {
             exit_code: FAILED,
             message: "the stream is not from a leaderboard of this version".to_owned(),
@@ -164,11 +174,11 @@ impl TopArgs {
         let index = data["index"].as_u64();
         watched.index = index.or(watched.index);
         if self.ranking.output == Output::Json {
-            say(&json!({ "event": event.name, "data": data }).to_string());
+            print_line(&json!({ "event": event.name, "data": data }).to_string());
         }
         let changed = match &*event.name {
-            "snapshot" => watched.replace(read(data)?),
-            "delta" => watched.change(read(data)?),
+            "snapshot" => watched.apply_snapshot(from_json(data)?),
+            "delta" => watched.apply_delta(from_json(data)?),
             "resync" => {
                 return Ok(match data["why"].as_str() {
                     Some(why @ ("board_deleted" | "season_deleted")) => Some(why.replace('_', " ")),
@@ -178,41 +188,41 @@ impl TopArgs {
             _ => return Ok(None),
         };
         if self.ranking.output == Output::Text {
-            self.show(watched, &changed);
+            self.print_ranking(watched, &changed);
         }
         Ok(None)
     }
 
-    fn show(&self, watched: &Watched, changed: &[String]) {
+    fn print_ranking(&self, watched: &LiveRanking, changed: &[String]) {
         if console::is_terminal(&io::stdout()) {
             let season = self.ranking.season.as_deref().unwrap_or("all time");
             let head =
                 format!("{}, {season}, entry {}", self.ranking.board, watched.index.unwrap_or(0));
             let list = match &*watched.rows {
                 [] => "nobody has a score yet".to_owned(),
-                list => rows(list, None),
+                list => ranking_table(list, None),
             };
             // One write, so that the screen does not flicker.
-            return say(&format!("\u{1b}[H\u{1b}[2J{}\n\n{list}", printable(&head)));
+            return print_line(&format!("\u{1b}[H\u{1b}[2J{}\n\n{list}", sanitize(&head)));
         }
         for Row { rank, player, score } in &watched.rows {
             if changed.contains(player) {
-                say(&format!("{rank}\t{score}\t{}", printable(player)));
+                print_line(&format!("{rank}\t{score}\t{}", sanitize(player)));
             }
         }
     }
 }
 
-impl Watched {
-    fn replace(&mut self, SnapshotEvent { ranking, rows }: SnapshotEvent) -> Vec<String> {
+impl LiveRanking {
+    fn apply_snapshot(&mut self, SnapshotEvent { ranking, rows }: SnapshotEvent) -> Vec<String> {
         (self.ranking, self.rows) = (ranking, rows);
         self.rows.iter().map(|row| row.player.clone()).collect()
     }
 
-    fn change(&mut self, Delta { gone, rows }: Delta) -> Vec<String> {
+    fn apply_delta(&mut self, Delta { gone, rows }: Delta) -> Vec<String> {
         let moved: Vec<String> = rows.iter().map(|row| row.player.clone()).collect();
         self.rows.retain(|row| !gone.contains(&row.player) && !moved.contains(&row.player));
-        for Moved { at, player, score } in rows {
+        for MovedRow { at, player, score } in rows {
             self.rows.insert(at.min(self.rows.len()), Row { rank: 0, player, score });
         }
         let (mut rank, mut above) = (0, None);
@@ -231,27 +241,27 @@ mod tests {
     use super::*;
 
     #[test]
-    fn events_are_taken_one_by_one_and_whole() {
+    fn event_parser_yields_only_complete_events() {
         let mut bytes =
             BytesMut::from("retry: 347\n\nevent: delta\nid: 9\ndata: {}\n\n: alive\n\nevent: b");
         let event = Event { name: "delta".to_owned(), data: "{}".to_owned() };
-        assert_eq!((next(&mut bytes), next(&mut bytes)), (Some(event), None));
+        assert_eq!((take_event(&mut bytes), take_event(&mut bytes)), (Some(event), None));
         bytes.extend_from_slice(b"ookmark\ndata:1\n\n");
-        assert_eq!(next(&mut bytes).map(|event| event.name).as_deref(), Some("bookmark"));
+        assert_eq!(take_event(&mut bytes).map(|event| event.name).as_deref(), Some("bookmark"));
     }
 
     #[test]
-    fn ranks_follow_from_the_list() {
+    fn ranks_are_recomputed_after_delta() {
         let row = |player: &str, score| Row { rank: 0, player: player.to_owned(), score };
-        let moved = |at, player: &str, score| Moved { at, player: player.to_owned(), score };
+        let moved = |at, player: &str, score| MovedRow { at, player: player.to_owned(), score };
         for (ranking, ranks) in
             [("ordinal", [1, 2, 3, 4]), ("competition", [1, 2, 2, 4]), ("dense", [1, 2, 2, 3])]
         {
             let rows = vec![row("a", 9), row("b", 7), row("c", 3), row("d", 1)];
-            let mut watched = Watched { index: None, ranking: ranking.to_owned(), rows };
+            let mut watched = LiveRanking { index: None, ranking: ranking.to_owned(), rows };
             let delta =
                 Delta { gone: vec!["d".into()], rows: vec![moved(2, "c", 7), moved(3, "e", 5)] };
-            assert_eq!(watched.change(delta), ["c", "e"]);
+            assert_eq!(watched.apply_delta(delta), ["c", "e"]);
             let now: Vec<_> = watched.rows.iter().map(|row| (&*row.player, row.rank)).collect();
             let names = ["a", "b", "c", "e"];
             assert_eq!(now, names.into_iter().zip(ranks).collect::<Vec<_>>(), "{ranking}");

@@ -7,7 +7,7 @@ use raft_core::Snapshot;
 use raft_state_machine::{NoRoom, StateMachine};
 use raft_wal::SnapshotStore;
 
-use crate::error::{Fatal, catching, is_no_room};
+use crate::error::{Fatal, catch_panic, is_disk_full_error};
 use crate::saved_state;
 
 /// Restores the state from a snapshot in the store. Fails if `stopping` is set meanwhile.
@@ -19,11 +19,13 @@ pub(super) fn restore<S: StateMachine>(
 ) -> Result<S, Fatal> {
     let position = snapshot.base.position;
     let refuse = |error| Fatal::Restore { position, error };
-    saved_state::check_content(snapshot.id())?;
+    saved_state::reject_marker(snapshot.id())?;
     let reader = store.open(snapshot.id())?.ok_or_else(|| refuse("it is gone".into()))?;
-    let mut reader = UntilStopped { reader, stopping, failed: false };
-    let restored = match catching("restore", || state.restore(&mut reader))? {
-        Err(error) if is_no_room(&*error) => return Err(Fatal::State(NoRoom::default().into())),
+    let mut reader = CancellableReader { reader, stopping, failed: false };
+    let restored = match catch_panic("restore", || state.restore(&mut reader))? {
+        Err(error) if is_disk_full_error(&*error) => {
+            return Err(Fatal::State(NoRoom::default().into()));
+        }
         restored => restored.map_err(refuse)?,
     };
     if reader.failed {
@@ -34,14 +36,14 @@ pub(super) fn restore<S: StateMachine>(
 }
 
 /// A reader that fails once the node stops.
-struct UntilStopped<'a, R> {
+struct CancellableReader<'a, R> {
     reader: R,
     stopping: Option<&'a AtomicBool>,
     /// A read has failed, for whatever reason.
     failed: bool,
 }
 
-impl<R: io::Read> io::Read for UntilStopped<'_, R> {
+impl<R: io::Read> io::Read for CancellableReader<'_, R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let outcome = if self.stopping.is_some_and(|stopping| stopping.load(Ordering::Relaxed)) {
             Err(io::Error::other("the node stops"))

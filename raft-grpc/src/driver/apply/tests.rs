@@ -11,9 +11,9 @@ use tokio::sync::oneshot;
 
 use super::*;
 
-struct Nothing;
+struct NoopMachine;
 
-impl StateMachine for Nothing {
+impl StateMachine for NoopMachine {
     fn apply(&mut self, _: &AppliedEntry) -> Bytes {
         Bytes::new()
     }
@@ -40,11 +40,11 @@ impl Wake for Watcher {
 }
 
 #[test]
-fn who_is_answered_finds_it_applied() {
+fn applied_index_is_published_before_proposer_is_answered() {
     let (applied, of_applied) = watch::channel(LogIndex(0));
     let watcher = Arc::new(Watcher { applied: of_applied, seen: Mutex::default() });
     let machine = StateLock::new(Machine {
-        state: Nothing,
+        state: NoopMachine,
         applied: LogPosition::default(),
         latest: Timestamp(0),
     });
@@ -69,9 +69,9 @@ fn who_is_answered_finds_it_applied() {
 }
 
 /// Stores the index of the last entry or snapshot, and responds with where it runs.
-struct Last(u64);
+struct LastIndex(u64);
 
-impl StateMachine for Last {
+impl StateMachine for LastIndex {
     fn apply(&mut self, entry: &AppliedEntry) -> Bytes {
         assert_ne!(entry.command, "panic");
         assert_eq!(entry.position.index.0, self.0 + 1, "entries come in order");
@@ -111,8 +111,8 @@ impl StateMachine for Last {
     }
 }
 
-/// A store with snapshots of `Last` as of these indexes.
-fn store_of(indexes: &[u64]) -> (SnapshotStore, Vec<Snapshot>) {
+/// A store with snapshots of `LastIndex` as of these indexes.
+fn store_with_snapshots(indexes: &[u64]) -> (SnapshotStore, Vec<Snapshot>) {
     let members = raft_core::Membership::new(NodeId::new(1)).unwrap();
     let config = raft_wal::WalConfig::new("simulated", "c", NodeId::new(1).unwrap(), members);
     let disk = Arc::new(raft_wal::sim::SimDisk::new(1));
@@ -136,24 +136,28 @@ fn entry(index: u64) -> Entry {
     Entry { index: LogIndex(index), term: Term(1), timestamp: Timestamp(0), payload }
 }
 
-type Machines = Arc<StateLock<Machine<Last>>>;
-type Ends = (watch::Receiver<LogIndex>, tokio::sync::mpsc::Receiver<News>);
+type SharedMachine = Arc<StateLock<Machine<LastIndex>>>;
+type Receivers = (watch::Receiver<LogIndex>, tokio::sync::mpsc::Receiver<WorkerResult>);
 
-fn applier() -> (ApplyQueue, Machines, Ends) {
+fn spawn_applier() -> (ApplyQueue, SharedMachine, Receivers) {
     let machine = Arc::new(StateLock::new(Machine {
-        state: Last(0),
+        state: LastIndex(0),
         applied: LogPosition::ZERO,
         latest: Timestamp(0),
     }));
     let (applied, of_applied) = watch::channel(LogIndex(0));
-    let (news, told) = crate::inbox::news::news();
+    let (news, told) = crate::inbox::worker_result::result_channel();
     let id = NodeId::new(1).unwrap();
     let applier =
         Applier { id, machine: Arc::clone(&machine), applied, news, seconds: Histogram::noop() };
     (applier.spawn().unwrap(), machine, (of_applied, told))
 }
 
-fn push(queue: &ApplyQueue, index: u64, command: &'static str) -> oneshot::Receiver<Answer> {
+fn push_command(
+    queue: &ApplyQueue,
+    index: u64,
+    command: &'static str,
+) -> oneshot::Receiver<Answer> {
     let (answer, answered) = oneshot::channel();
     let waiter = Waiter::Local { answer, claimed: Arc::new(AtomicBool::new(true)) };
     let entry = Entry { payload: Payload::Command(command.into()), ..entry(index) };
@@ -162,17 +166,18 @@ fn push(queue: &ApplyQueue, index: u64, command: &'static str) -> oneshot::Recei
 }
 
 #[test]
-fn the_driver_applies_quick_commands_but_waits_for_no_reader_and_overtakes_nothing() {
-    let (queue, machine, _ends) = applier();
+fn inline_apply_keeps_order_and_never_waits_for_readers() {
+    let (queue, machine, _ends) = spawn_applier();
     let place =
         |answer: oneshot::Receiver<Answer>| answer.blocking_recv().unwrap().unwrap().response;
-    assert_eq!(place(push(&queue, 1, "quick")), "driver");
+    assert_eq!(place(push_command(&queue, 1, "quick")), "driver");
     let reader = machine.blocking_read();
-    let delayed = push(&queue, 2, "quick");
+    let delayed = push_command(&queue, 2, "quick");
     drop(reader);
     assert_eq!(place(delayed), "thread");
     for index in (3..1001).step_by(2) {
-        let (slow, quick) = (push(&queue, index, "slow"), push(&queue, index + 1, "quick"));
+        let (slow, quick) =
+            (push_command(&queue, index, "slow"), push_command(&queue, index + 1, "quick"));
         assert_eq!(place(slow), "thread");
         assert!(quick.blocking_recv().unwrap().is_ok());
     }
@@ -181,19 +186,19 @@ fn the_driver_applies_quick_commands_but_waits_for_no_reader_and_overtakes_nothi
         assert!(begin.elapsed().as_secs() < 60, "the thread becomes idle");
         std::thread::yield_now();
     }
-    assert_eq!(place(push(&queue, 1001, "quick")), "driver");
+    assert_eq!(place(push_command(&queue, 1001, "quick")), "driver");
 }
 
 #[tokio::test]
-async fn a_quick_command_that_fails_stops_the_node_and_nothing_is_applied_after_it() {
+async fn failed_inline_apply_stops_node_and_later_entries() {
     for command in ["panic", "unknown"] {
-        let (queue, _machine, (mut applied, mut news)) = applier();
-        assert!(push(&queue, 1, command).await.is_err());
-        assert!(push(&queue, 1, "quick").await.is_err());
+        let (queue, _machine, (mut applied, mut news)) = spawn_applier();
+        assert!(push_command(&queue, 1, command).await.is_err());
+        assert!(push_command(&queue, 1, "quick").await.is_err());
         assert!(matches!(
             (command, news.recv().await),
-            ("panic", Some(News::Failed(Fatal::StateMachinePanicked)))
-                | ("unknown", Some(News::Failed(Fatal::UnknownCommand { .. })))
+            ("panic", Some(WorkerResult::Failed(Fatal::StateMachinePanicked)))
+                | ("unknown", Some(WorkerResult::Failed(Fatal::UnknownCommand { .. })))
         ));
         assert!(applied.wait_for(|index| index.0 > 0).await.is_err());
     }
@@ -202,17 +207,17 @@ async fn a_quick_command_that_fails_stops_the_node_and_nothing_is_applied_after_
 /// The node receives two newer snapshots before it restores the first one. The store keeps only
 /// two.
 #[tokio::test]
-async fn a_snapshot_that_has_made_way_for_newer_ones_is_left_out_with_what_follows_on_it() {
-    let (store, snapshots) = store_of(&[10, 20, 30]);
+async fn superseded_snapshot_and_its_later_entries_are_skipped() {
+    let (store, snapshots) = store_with_snapshots(&[10, 20, 30]);
     assert_eq!(store.held().len(), 2, "the first one is gone");
-    let (queue, machine, (mut applied, mut news)) = applier();
+    let (queue, machine, (mut applied, mut news)) = spawn_applier();
     for snapshot in snapshots {
         let next = snapshot.index().0 + 1;
         queue.restore(snapshot, store.clone());
-        let answer = push(&queue, next, "quick").await.unwrap();
+        let answer = push_command(&queue, next, "quick").await.unwrap();
         assert_eq!(answer.is_ok(), next == 31, "{next}: {answer:?}");
         if next != 31 {
-            let later = push(&queue, next + 1, "quick").await.unwrap();
+            let later = push_command(&queue, next + 1, "quick").await.unwrap();
             assert!(later.is_err(), "the queue is empty, but the state is still behind");
         }
     }
@@ -223,9 +228,9 @@ async fn a_snapshot_that_has_made_way_for_newer_ones_is_left_out_with_what_follo
 }
 
 #[tokio::test]
-async fn a_restore_that_takes_long_does_not_keep_a_node_from_stopping() {
-    let (store, snapshots) = store_of(&[7]);
-    let (queue, machine, (_, mut news)) = applier();
+async fn slow_restore_does_not_block_shutdown() {
+    let (store, snapshots) = store_with_snapshots(&[7]);
+    let (queue, machine, (_, mut news)) = spawn_applier();
     queue.restore(snapshots[0].clone(), store);
     queue.push(vec![entry(8)], VecDeque::new());
     tokio::task::spawn_blocking(move || queue.close()).await.unwrap();
@@ -234,13 +239,13 @@ async fn a_restore_that_takes_long_does_not_keep_a_node_from_stopping() {
 }
 
 #[test]
-fn a_state_that_was_read_in_part_is_none() {
-    let (store, snapshots) = store_of(&[8]);
+fn partially_read_snapshot_is_not_restored() {
+    let (store, snapshots) = store_with_snapshots(&[8]);
     let stopping = AtomicBool::new(true);
-    let restored = restore(&Last(0), &store, &snapshots[0], Some(&stopping));
+    let restored = restore(&LastIndex(0), &store, &snapshots[0], Some(&stopping));
     assert!(matches!(restored, Err(Fatal::Restore { .. })));
     // The node stops during the restore.
-    let (queue, machine, (_, mut news)) = applier();
+    let (queue, machine, (_, mut news)) = spawn_applier();
     queue.restore(snapshots[0].clone(), store);
     queue.close();
     assert!(news.try_recv().is_err(), "nothing failed");

@@ -20,68 +20,68 @@ fn entry(index: u64, term: u64) -> Entry {
 }
 
 /// A waiter, and the ticket of its caller.
-fn waiter() -> (Waiter, Ticket) {
+fn claimed_waiter() -> (Waiter, Ticket) {
     let (proposal, ticket) = Proposal::local(Bytes::new());
     assert!(proposal.waiter.claim());
     (proposal.waiter, ticket)
 }
 
 fn register(pending: &mut PendingProposals, first: u64, term: u64, count: u64) -> Vec<Ticket> {
-    let (waiters, tickets): (Vec<_>, _) = (0..count).map(|_| waiter()).unzip();
+    let (waiters, tickets): (Vec<_>, _) = (0..count).map(|_| claimed_waiter()).unzip();
     let waiters = waiters.into_iter().map(|waiter| (waiter, 50)).collect();
     let (first, last) = (position(first, term), position(first + count - 1, term));
     pending.register(Proposed { first, last }, waiters);
     tickets
 }
 
-fn answer_of(ticket: &mut Ticket) -> Option<Answer> {
+fn try_answer(ticket: &mut Ticket) -> Option<Answer> {
     ticket.answer.try_recv().ok()
 }
 
-fn superseded() -> Option<Answer> {
+fn superseded_answer() -> Option<Answer> {
     Some(Err(NotApplied::Superseded.into()))
 }
 
 #[test]
-fn committed_entries_take_their_own_waiters_only() {
+fn committed_entries_take_only_waiters_of_same_term() {
     let mut pending = PendingProposals::default();
     let mut old = register(&mut pending, 4, 1, 3);
     let mut new = register(&mut pending, 5, 3, 2);
     let taken = pending.take_committed(&[entry(3, 1), entry(4, 1), entry(5, 3)]);
     let indexes: Vec<u64> = taken.iter().map(|(index, _)| index.0).collect();
     assert_eq!(indexes, [4, 5]);
-    assert_eq!(answer_of(&mut old[0]), None, "to be answered by the apply stage");
-    assert_eq!(answer_of(&mut old[1]), superseded(), "5@3 was chosen, not 5@1");
-    assert_eq!(answer_of(&mut new[0]), None);
-    assert_eq!(answer_of(&mut old[2]), None, "6 is open");
+    assert_eq!(try_answer(&mut old[0]), None, "to be answered by the apply stage");
+    assert_eq!(try_answer(&mut old[1]), superseded_answer(), "5@3 was chosen, not 5@1");
+    assert_eq!(try_answer(&mut new[0]), None);
+    assert_eq!(try_answer(&mut old[2]), None, "6 is open");
     assert!(!pending.is_empty());
 }
 
 #[test]
-fn a_superseded_run_leaves_other_terms_alone() {
+fn superseded_outcome_fails_only_proposals_of_its_term() {
     let mut pending = PendingProposals::default();
     let mut old = register(&mut pending, 4, 1, 3);
     let mut new = register(&mut pending, 4, 3, 3);
     let (first, last, fate) = (position(5, 1), position(6, 1), Fate::Superseded);
-    pending.settle(ProposalOutcome { first, last, fate });
-    let old: Vec<_> = old.iter_mut().map(answer_of).collect();
-    assert_eq!(old, [None, superseded(), superseded()]);
-    assert!(new.iter_mut().all(|ticket| answer_of(ticket).is_none()));
+    pending.on_outcome(ProposalOutcome { first, last, fate });
+    let old: Vec<_> = old.iter_mut().map(try_answer).collect();
+    assert_eq!(old, [None, superseded_answer(), superseded_answer()]);
+    assert!(new.iter_mut().all(|ticket| try_answer(ticket).is_none()));
 }
 
 #[test]
-fn a_commit_settles_nothing_before_it_is_applied() {
+fn committed_proposal_is_not_answered_before_apply() {
     let mut pending = PendingProposals::default();
     let mut tickets = register(&mut pending, 1, 1, 1);
     let (first, last, fate) = (position(1, 1), position(1, 1), Fate::Committed);
-    pending.settle(ProposalOutcome { first, last, fate });
-    assert_eq!(answer_of(&mut tickets[0]), None);
+    pending.on_outcome(ProposalOutcome { first, last, fate });
+    assert_eq!(try_answer(&mut tickets[0]), None);
     pending.fail_all(&Unknown::ShuttingDown);
-    assert_eq!(answer_of(&mut tickets[0]), Some(Err(Unknown::ShuttingDown.into())));
+    assert_eq!(try_answer(&mut tickets[0]), Some(Err(Unknown::ShuttingDown.into())));
 }
 
 #[tokio::test(start_paused = true)]
-async fn time_that_is_up_before_the_claim_means_not_applied() {
+async fn timeout_before_claim_is_not_applied() {
     let (proposal, ticket) = Proposal::local(Bytes::new());
     let deadline = Instant::now() + Duration::from_secs(1);
     assert_eq!(ticket.wait_until(deadline).await, Err(NotApplied::Timeout.into()));
@@ -89,20 +89,20 @@ async fn time_that_is_up_before_the_claim_means_not_applied() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn time_that_is_up_after_the_claim_means_unknown() {
-    let (waiter, ticket) = waiter();
+async fn timeout_after_claim_is_unknown_outcome() {
+    let (waiter, ticket) = claimed_waiter();
     let deadline = Instant::now() + Duration::from_secs(1);
     assert_eq!(ticket.wait_until(deadline).await, Err(Unknown::Timeout.into()));
     assert!(waiter.is_abandoned());
 }
 
 #[tokio::test]
-async fn a_dropped_waiter_is_an_answer() {
+async fn dropped_waiter_answers_shutting_down() {
     let deadline = Instant::now() + Duration::from_secs(60);
     let (proposal, ticket) = Proposal::local(Bytes::new());
     drop(proposal);
     assert_eq!(ticket.wait_until(deadline).await, Err(NotApplied::ShuttingDown.into()));
-    let (waiter, ticket) = waiter();
+    let (waiter, ticket) = claimed_waiter();
     drop(waiter);
     assert_eq!(ticket.wait_until(deadline).await, Err(Unknown::ShuttingDown.into()));
 
@@ -112,24 +112,24 @@ async fn a_dropped_waiter_is_an_answer() {
 }
 
 #[test]
-fn a_caller_that_gave_up_is_not_proposed_and_is_swept() {
+fn abandoned_proposal_is_not_proposed_and_is_removed() {
     let (proposal, ticket) = Proposal::local(Bytes::new());
     drop(ticket);
     assert!(!proposal.waiter.claim());
     let mut pending = PendingProposals::default();
     drop(register(&mut pending, 1, 1, 1));
-    pending.sweep();
+    pending.remove_abandoned();
     assert!(pending.is_empty() && pending.bytes == 0);
 }
 
 #[test]
-fn what_is_pending_is_weighed() {
+fn pending_proposals_track_their_total_bytes() {
     let mut pending = PendingProposals::default();
     let tickets = register(&mut pending, 1, 1, 4);
     assert_eq!(pending.bytes, 200);
     pending.take_committed(&[entry(1, 1)]);
     let (first, last, fate) = (position(2, 1), position(3, 1), Fate::Superseded);
-    pending.settle(ProposalOutcome { first, last, fate });
+    pending.on_outcome(ProposalOutcome { first, last, fate });
     assert_eq!(pending.bytes, 50);
     assert!(!pending.is_full());
     pending.bytes = PENDING_BYTES_MAX;
@@ -140,7 +140,7 @@ fn what_is_pending_is_weighed() {
 }
 
 #[test]
-fn reads_wait_for_their_index_and_then_for_the_state_machine() {
+fn reads_wait_for_read_index_then_for_apply() {
     let mut reads = PendingReads::default();
     let (waiters, mut receivers): (Vec<_>, Vec<_>) = (0..3).map(|_| oneshot::channel()).unzip();
     let mut waiters = waiters.into_iter();
@@ -149,9 +149,9 @@ fn reads_wait_for_their_index_and_then_for_the_state_machine() {
     }
     let outcome = |id, index| ReadOutcome { id: ReadId(id), index };
     let applied = LogIndex(5);
-    reads.settle(outcome(1, Ok(LogIndex(5))), applied);
-    reads.settle(outcome(2, Ok(LogIndex(6))), applied);
-    reads.settle(outcome(3, Err(ReadRefused::LeadershipLost)), applied);
+    reads.on_outcome(outcome(1, Ok(LogIndex(5))), applied);
+    reads.on_outcome(outcome(2, Ok(LogIndex(6))), applied);
+    reads.on_outcome(outcome(3, Err(ReadRefused::LeadershipLost)), applied);
     assert_eq!(receivers[0].try_recv(), Ok(Ok(())));
     assert!(receivers[1].try_recv().is_err(), "6 is not applied yet");
     assert_eq!(receivers[2].try_recv(), Ok(Err(ReadFailure::NoLeader)));
@@ -161,15 +161,15 @@ fn reads_wait_for_their_index_and_then_for_the_state_machine() {
 }
 
 #[test]
-fn reads_that_nobody_waits_for_are_forgotten() {
+fn abandoned_reads_are_removed() {
     let mut reads = PendingReads::default();
     let (gone, _) = oneshot::channel();
     let (here, receiver) = oneshot::channel();
     reads.wait_for_apply(LogIndex(u64::MAX), vec![gone, here]);
-    reads.sweep();
+    reads.remove_abandoned();
     assert!(!reads.is_empty());
     drop(receiver);
-    reads.sweep();
-    assert!(reads.is_empty() && reads.has_room(READS_WAITING_MAX));
-    assert!(!reads.has_room(READS_WAITING_MAX + 1));
+    reads.remove_abandoned();
+    assert!(reads.is_empty() && reads.has_capacity(READS_WAITING_MAX));
+    assert!(!reads.has_capacity(READS_WAITING_MAX + 1));
 }

@@ -16,20 +16,20 @@ pub(crate) fn answer_to_wire(id: u64, answer: Answer) -> wire::Answer {
             index: position.index.0,
             response,
         }),
-        Err(Failure::NotLeader { hint }) => not_leader(hint),
-        Err(Failure::Final(ProposeError::NotApplied(why))) => not_applied(&why),
-        Err(Failure::Final(ProposeError::Unknown(why))) => unknown(&why),
+        Err(Failure::NotLeader { hint }) => not_leader_to_wire(hint),
+        Err(Failure::Final(ProposeError::NotApplied(why))) => not_applied_to_wire(&why),
+        Err(Failure::Final(ProposeError::Unknown(why))) => unknown_to_wire(&why),
     };
     let outcome = Some(outcome);
     wire::Answer { id, outcome }
 }
 
-fn not_leader(hint: Option<NodeId>) -> Outcome {
+fn not_leader_to_wire(hint: Option<NodeId>) -> Outcome {
     let leader = hint.map(NodeId::get);
     Outcome::NotLeader(answer::NotLeader { leader })
 }
 
-fn not_applied(why: &NotApplied) -> Outcome {
+fn not_applied_to_wire(why: &NotApplied) -> Outcome {
     let reason = match *why {
         NotApplied::Busy => answer::NotApplied::Busy,
         NotApplied::DiskFull => answer::NotApplied::DiskFull,
@@ -43,13 +43,13 @@ fn not_applied(why: &NotApplied) -> Outcome {
         | NotApplied::NotAMember
         | NotApplied::Timeout
         | NotApplied::LogMissing => {
-            return not_leader(None);
+            return not_leader_to_wire(None);
         }
     };
     Outcome::NotApplied(reason.into())
 }
 
-fn unknown(why: &Unknown) -> Outcome {
+fn unknown_to_wire(why: &Unknown) -> Outcome {
     let reason = match *why {
         Unknown::ShuttingDown => answer::Unknown::ShuttingDown,
         Unknown::ResponseTooLarge { bytes, max } => {
@@ -104,7 +104,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_answer_of_a_leader_reaches_the_follower() {
+    fn every_proposal_answer_round_trips() {
         let position = LogPosition::new(Term(3), LogIndex(9));
         let response = Bytes::from_static(b"done");
         let (bytes, max) = (5, 4);
@@ -129,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_that_is_not_understood_leaves_the_outcome_open() {
+    fn unrecognized_answer_decodes_as_unknown_outcome() {
         for outcome in [None, Some(Outcome::NotApplied(99)), Some(Outcome::Unknown(99))] {
             assert_eq!(answer_from_wire(outcome), Err(Unknown::ConnectionLost.into()));
         }

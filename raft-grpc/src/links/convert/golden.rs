@@ -10,7 +10,7 @@ use crate::links::wire;
 
 const PINNED: &str = include_str!("golden.txt");
 
-fn n(id: u64) -> NodeId {
+fn node_id(id: u64) -> NodeId {
     NodeId::new(id).unwrap()
 }
 
@@ -28,7 +28,7 @@ fn entry(index: u64, payload: Payload) -> Entry {
 }
 
 /// One message of each kind and variant.
-fn messages() -> Vec<(&'static str, Message)> {
+fn sample_messages() -> Vec<(&'static str, Message)> {
     let question = QuestionId { life: 0x1122_3344_5566_7788, number: 9 };
     let ballot = |kind| Ballot { kind, campaign: question };
     let (prev, commit, round) = (position(6, 40), LogIndex(39), Round(3));
@@ -38,7 +38,11 @@ fn messages() -> Vec<(&'static str, Message)> {
         commit,
         round,
     };
-    let joint = Membership::from_parts(vec![n(1), n(2), n(4)], vec![n(1), n(2), n(3)], vec![n(5)]);
+    let joint = Membership::from_parts(
+        vec![node_id(1), node_id(2), node_id(4)],
+        vec![node_id(1), node_id(2), node_id(3)],
+        vec![node_id(5)],
+    );
     let membership = joint.unwrap();
     let id = SnapshotId { position: position(5, 30), length: 1000, digest: 0xABCD << 64 | 0xEF };
     let entries = vec![
@@ -97,7 +101,7 @@ fn messages() -> Vec<(&'static str, Message)> {
     ]
 }
 
-fn hex(bytes: &[u8]) -> String {
+fn to_hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
@@ -107,40 +111,41 @@ fn from_hex(text: &str) -> Bytes {
 }
 
 /// The bytes in the line `NAME: HEX`.
-fn pinned(name: &str) -> Option<&'static str> {
+fn golden_hex(name: &str) -> Option<&'static str> {
     let line = PINNED.lines().find(|line| line.split_once(": ").is_some_and(|(it, _)| it == name));
     line.and_then(|line| line.split_once(": ")).map(|(_, bytes)| bytes)
 }
 
-fn compare(name: &str, bytes: &[u8], wrong: &mut Vec<String>) {
-    let hex = hex(bytes);
-    if pinned(name) != Some(&*hex) {
+fn compare_with_golden(name: &str, bytes: &[u8], wrong: &mut Vec<String>) {
+    let hex = to_hex(bytes);
+    if golden_hex(name) != Some(&*hex) {
         wrong.push(format!("{name}: {hex}"));
     }
 }
 
 #[test]
-fn the_bytes_of_version_1_do_not_change() {
+fn protocol_version_1_encoding_matches_golden_bytes() {
     let mut wrong = Vec::new();
-    for (name, message) in messages() {
+    for (name, message) in sample_messages() {
         let (group, term, incarnation) = (GroupId(0), Term(7), Incarnation(2));
-        let envelope = Envelope { group, from: n(1), to: n(2), term, incarnation, message };
+        let envelope =
+            Envelope { group, from: node_id(1), to: node_id(2), term, incarnation, message };
         let bytes = wire::Envelope::from(envelope.clone()).encode_to_vec();
-        compare(name, &bytes, &mut wrong);
-        let known = pinned(name).map(from_hex).unwrap_or_default();
+        compare_with_golden(name, &bytes, &mut wrong);
+        let known = golden_hex(name).map(from_hex).unwrap_or_default();
         let back = wire::Envelope::decode(known).map(Envelope::try_from);
         if !matches!(&back, Ok(Ok(back)) if *back == envelope) {
             wrong.push(format!("{name} is read as {back:?}"));
         }
     }
-    for (name, bytes) in greetings_and_forwarding().into_iter().chain(orders()) {
-        compare(name, &bytes, &mut wrong);
+    for (name, bytes) in handshake_and_forward_samples().into_iter().chain(admin_samples()) {
+        compare_with_golden(name, &bytes, &mut wrong);
     }
     assert!(wrong.is_empty(), "not as pinned in golden.txt:\n{}", wrong.join("\n"));
 }
 
 /// The other messages on the streams: handshakes, and forwarded proposals with their answers.
-fn greetings_and_forwarding() -> Vec<(&'static str, Vec<u8>)> {
+fn handshake_and_forward_samples() -> Vec<(&'static str, Vec<u8>)> {
     use wire::answer::{Applied, NotLeader, Outcome, SizeLimit};
     let incarnation = Bytes::from_static(&[0xA5; 16]);
     let members = vec![wire::Member {
@@ -177,7 +182,7 @@ fn greetings_and_forwarding() -> Vec<(&'static str, Vec<u8>)> {
         protocol_version: 1,
         ..Default::default()
     };
-    let (of_a_life, of_groups_and_a_life) = with_names(&hello, &welcome);
+    let (of_a_life, of_groups_and_a_life) = with_directory_ids(&hello, &welcome);
     let answer = |id, outcome| wire::Answer { id, outcome: Some(outcome) };
     let limit = SizeLimit { bytes: 2_000_000, max: 1_048_576 };
     let answers = vec![
@@ -203,7 +208,10 @@ fn greetings_and_forwarding() -> Vec<(&'static str, Vec<u8>)> {
 }
 
 /// The same handshakes from a program that records data directories.
-fn with_names(hello: &wire::Hello, welcome: &wire::Welcome) -> (wire::Hello, wire::Welcome) {
+fn with_directory_ids(
+    hello: &wire::Hello,
+    welcome: &wire::Welcome,
+) -> (wire::Hello, wire::Welcome) {
     let incarnation = &hello.incarnation;
     let directory = |node| wire::MemberDirectory { node, directory: incarnation.clone() };
     let named = wire::GroupMembers {
@@ -228,7 +236,7 @@ fn with_names(hello: &wire::Hello, welcome: &wire::Welcome) -> (wire::Hello, wir
 }
 
 /// Operator requests and their results, which older nodes need not support.
-fn orders() -> Vec<(&'static str, Vec<u8>)> {
+fn admin_samples() -> Vec<(&'static str, Vec<u8>)> {
     use wire::order_reply::{Done, Outcome, Refusal};
     use wire::order_request::{AddMember, Order, TransferLeadership};
     let member = wire::Member {

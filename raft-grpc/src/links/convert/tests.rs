@@ -135,14 +135,14 @@ pub(crate) fn envelope() -> impl Strategy<Value = Envelope> {
 
 proptest! {
     #[test]
-    fn what_the_core_says_survives_the_wire(envelope in envelope()) {
+    fn every_envelope_round_trips(envelope in envelope()) {
         let bytes = wire::Envelope::from(envelope.clone()).encode_to_vec();
         let back = wire::Envelope::decode(Bytes::from(bytes)).unwrap();
         prop_assert_eq!(Envelope::try_from(back), Ok(envelope));
     }
 
     #[test]
-    fn arbitrary_bytes_are_at_worst_refused(bytes in vec(any::<u8>(), 0..300)) {
+    fn decoding_arbitrary_bytes_never_panics(bytes in vec(any::<u8>(), 0..300)) {
         if let Ok(frame) = wire::Frame::decode(Bytes::from(bytes)) {
             for envelope in frame.envelopes {
                 let _ = Envelope::try_from(envelope);
@@ -152,7 +152,7 @@ proptest! {
 
     /// Random bytes rarely pass the decoder, but damaged messages do.
     #[test]
-    fn a_damaged_message_is_at_worst_refused(
+    fn decoding_corrupted_message_never_panics(
         envelope in envelope(),
         damage in vec((any::<prop::sample::Index>(), any::<u8>()), 1..4),
     ) {
@@ -168,7 +168,7 @@ proptest! {
 }
 
 #[test]
-fn what_is_missing_is_named() {
+fn decode_error_names_missing_field() {
     let empty = wire::Envelope::default();
     assert_eq!(Envelope::try_from(empty), Err(Malformed::NoNode("Envelope.from")));
     let silent = wire::Envelope { from: 1, to: 2, ..Default::default() };
@@ -180,7 +180,7 @@ fn what_is_missing_is_named() {
 }
 
 #[test]
-fn impossible_members_are_refused() {
+fn invalid_membership_fails_to_decode() {
     let none = wire::Membership::default();
     assert_eq!(Membership::try_from(none), Err(Malformed::Membership));
     let nobody = wire::Membership { voters: vec![1, 0], ..Default::default() };
@@ -192,7 +192,7 @@ fn impossible_members_are_refused() {
 }
 
 #[test]
-fn a_command_is_a_slice_of_its_frame() {
+fn decoded_command_shares_frame_buffer() {
     let command = Bytes::from(vec![7; 1000]);
     let entry = wire::Entry {
         index: 1,

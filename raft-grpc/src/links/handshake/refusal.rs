@@ -50,7 +50,7 @@ pub(crate) enum Refusal {
         this: NodeId,
     },
     /// The caller is not a member, or no longer, or claims to be this very node.
-    Stranger(NodeId),
+    NonMember(NodeId),
     /// The caller is a member that has lost its data directory, and with it its votes and its log.
     Wiped(NodeId),
     /// The caller's own log has its directory id, but this cluster has another one for that member.
@@ -89,7 +89,12 @@ pub(crate) enum Refusal {
 
 impl Refusal {
     /// Converts the reason why the logs do not admit a node.
-    pub(super) fn of(id: NodeId, this: NodeId, why: NotAdmitted, other_directory: bool) -> Self {
+    pub(super) fn from_not_admitted(
+        id: NodeId,
+        this: NodeId,
+        why: NotAdmitted,
+        other_directory: bool,
+    ) -> Self {
         match why {
             NotAdmitted::OtherDirectory => Self::Wiped(id),
             NotAdmitted::OtherCluster { theirs, ours } => {
@@ -99,7 +104,7 @@ impl Refusal {
             NotAdmitted::OtherFounders { theirs, ours } => Self::OtherFounders { theirs, ours },
             NotAdmitted::MustJoin => Self::MustJoin(id),
             NotAdmitted::NeverMet => Self::NeverMet(id),
-            _ => Self::Stranger(id),
+            _ => Self::NonMember(id),
         }
     }
 }
@@ -125,7 +130,7 @@ impl fmt::Display for Refusal {
             Self::Target { meant, this } => {
                 write!(f, "it looks for {meant}, this node is {this}; check its list of peers")
             }
-            Self::Stranger(id) => write!(f, "{id} is not one of the other members"),
+            Self::NonMember(id) => write!(f, "{id} is not one of the other members"),
             Self::Wiped(id) => write!(
                 f,
                 "{id} {WIPED}: what it promised is lost; \
@@ -193,7 +198,7 @@ impl From<&Refusal> for Status {
             Refusal::OtherCluster { other_directory: true, .. } => {
                 (PermissionDenied, &[ENDS_FOUNDER, OTHER_DIRECTORY])
             }
-            Refusal::OtherCluster { .. } | Refusal::Stranger(_) => {
+            Refusal::OtherCluster { .. } | Refusal::NonMember(_) => {
                 (PermissionDenied, &[ENDS_FOUNDER])
             }
             Refusal::Wiped(_) | Refusal::OtherFounders { .. } | Refusal::MustJoin(_) => {
@@ -220,7 +225,7 @@ pub(crate) struct Refused {
 }
 
 impl Refused {
-    pub(crate) fn is(&self, refusal: &Refusal) -> bool {
+    pub(crate) fn matches(&self, refusal: &Refusal) -> bool {
         self.why == refusal.to_string()
     }
 
@@ -228,13 +233,13 @@ impl Refused {
         self.why.starts_with(OTHER_CLUSTER)
     }
 
-    pub(crate) fn is_other_founders(&self) -> bool {
+    pub(crate) fn is_bootstrap_mismatch(&self) -> bool {
         self.why.starts_with(OTHER_FOUNDERS)
     }
 }
 
 /// Extracts the refusal from a gRPC status, if it is one.
-pub(crate) fn refusal_in(status: &Status) -> Option<Refused> {
+pub(crate) fn refusal_from_status(status: &Status) -> Option<Refused> {
     let why = status.message().strip_prefix(REFUSED)?.to_owned();
     let other_directory = why.split_once(' ').is_some_and(|(_, rest)| rest.starts_with(WIPED))
         || status.metadata().contains_key(OTHER_DIRECTORY);

@@ -4,7 +4,7 @@ use futures_util::FutureExt as _;
 use raft_core::{LogIndex, Membership};
 
 use super::*;
-use crate::fuzz::identity_of;
+use crate::fuzz::test_identity;
 use crate::links::convert::Malformed;
 
 fn id(id: u64) -> NodeId {
@@ -12,7 +12,7 @@ fn id(id: u64) -> NodeId {
 }
 
 fn identity(cluster: &str, this: u64) -> Identity {
-    identity_of(cluster, this, &[1, 2, 3], 0)
+    test_identity(cluster, this, &[1, 2, 3], 0)
 }
 
 const GROUP: GroupId = GroupId(0);
@@ -22,52 +22,53 @@ fn members(voters: &[u64]) -> Membership {
 }
 
 /// These nodes as voters, with their directories, in the cluster that node 1 has named.
-fn named(nodes: &[&Identity]) -> Membership {
+fn membership_with_ids(nodes: &[&Identity]) -> Membership {
     let voters = Membership::new(nodes.iter().map(|it| it.id)).unwrap();
     voters.named(DirectoryId::new(1 << 90), nodes.iter().map(|it| (it.id, it.directory().unwrap())))
 }
 
 /// An empty node with this number, and another directory than the usual one.
-fn other_directory(number: u64) -> Identity {
+fn with_other_directory(number: u64) -> Identity {
     let Identity { cluster, id, book, security, .. } = identity("c", number);
     let other = Identity::new(cluster, id, 99, book, security);
-    other
-        .update(|admission| admission.enter(GROUP, vec![(LogIndex(0), members(&[1, 2, 3]))], true));
+    other.update_admission(|admission| {
+        admission.enter(GROUP, vec![(LogIndex(0), members(&[1, 2, 3]))], true)
+    });
     other
 }
 
-fn commit(node: &Identity, index: u64, members: &Membership) {
-    node.on_members(GROUP, members, LogIndex(index));
+fn commit_membership(node: &Identity, index: u64, members: &Membership) {
+    node.on_membership(GROUP, members, LogIndex(index));
     node.on_committed(GROUP, LogIndex(index));
 }
 
-fn visit(here: &Identity, caller: &Identity) -> Result<Visit, Refusal> {
+fn open_session(here: &Identity, caller: &Identity) -> Result<Session, Refusal> {
     here.check_hello(&caller.hello(here.id))
 }
 
-fn hear(here: &Identity, caller: &Identity) -> Result<(), Refusal> {
-    visit(here, caller).map(drop)
+fn try_handshake(here: &Identity, caller: &Identity) -> Result<(), Refusal> {
+    open_session(here, caller).map(drop)
 }
 
 #[test]
-fn members_meet() {
+fn handshake_between_members_succeeds() {
     let (one, two) = (identity("c", 1), identity("c", 2));
     let caller = two.check_hello(&one.hello(id(2))).unwrap().peer.process;
     assert_eq!((caller.id, caller.directory, caller.life), (id(1), one.directory(), one.life));
     one.check_welcome(Some(two.welcome()), id(2)).unwrap();
-    assert_eq!(hear(&one, &one), Err(Refusal::Itself));
+    assert_eq!(try_handshake(&one, &one), Err(Refusal::Itself));
 }
 
 #[test]
-fn each_stranger_is_refused_for_its_reason() {
+fn invalid_hello_is_refused_with_specific_reason() {
     let here = identity("c", 2);
     let from = |cluster, this| identity(cluster, this).hello(id(2));
     let refusal = |hello| here.check_hello(&hello).map(|_| ()).unwrap_err();
 
     let cluster = |theirs: &str| Refusal::Cluster { theirs: theirs.into(), ours: "c".into() };
     assert_eq!(refusal(from("other", 1)), cluster("other"));
-    assert_eq!(refusal(from("c", 9)), Refusal::Stranger(id(9)));
-    assert_eq!(refusal(from("c", 2)), Refusal::Stranger(id(2)));
+    assert_eq!(refusal(from("c", 9)), Refusal::NonMember(id(9)));
+    assert_eq!(refusal(from("c", 2)), Refusal::NonMember(id(2)));
     let (meant, this) = (id(3), id(2));
     let lost = identity("c", 1).hello(id(3));
     assert_eq!(refusal(lost), Refusal::Target { meant, this });
@@ -90,7 +91,7 @@ fn each_stranger_is_refused_for_its_reason() {
 /// The next version of this program still supports this version of the protocol, so that nodes can
 /// be upgraded one by one.
 #[test]
-fn a_node_that_speaks_this_version_too_is_let_in() {
+fn peer_with_overlapping_protocol_versions_is_admitted() {
     let here = identity("c", 2);
     let mut hello = identity("c", 1).hello(id(2));
     assert_eq!((hello.oldest_protocol_version, hello.protocol_version), (1, 1));
@@ -107,114 +108,133 @@ fn a_node_that_speaks_this_version_too_is_let_in() {
 }
 
 #[test]
-fn newcomer_is_admitted_from_its_addition_to_its_removal() {
+fn new_member_is_admitted_from_addition_until_removal() {
     let (newcomer, two) = (identity("c", 4), identity("c", 2));
-    assert_eq!(hear(&newcomer, &identity_of("c", 1, &[1, 2, 3, 4], 7)), Ok(()));
+    assert_eq!(try_handshake(&newcomer, &test_identity("c", 1, &[1, 2, 3, 4], 7)), Ok(()));
     assert_eq!(newcomer.book.get(id(1)).unwrap().address, "own:1");
-    assert_eq!(hear(&two, &newcomer), Err(Refusal::Stranger(id(4))), "it cannot say so itself");
-    newcomer.on_members(GROUP, &members(&[1, 2, 3, 4]), LogIndex(7));
-    assert_eq!(hear(&two, &newcomer), Ok(()));
+    assert_eq!(
+        try_handshake(&two, &newcomer),
+        Err(Refusal::NonMember(id(4))),
+        "it cannot say so itself"
+    );
+    newcomer.on_membership(GROUP, &members(&[1, 2, 3, 4]), LogIndex(7));
+    assert_eq!(try_handshake(&two, &newcomer), Ok(()));
     assert_eq!(two.book.get(id(4)).unwrap().address, "own:4");
-    commit(&two, 9, &members(&[1, 2, 3]));
-    assert_eq!(hear(&two, &newcomer), Err(Refusal::Stranger(id(4))));
+    commit_membership(&two, 9, &members(&[1, 2, 3]));
+    assert_eq!(try_handshake(&two, &newcomer), Err(Refusal::NonMember(id(4))));
 }
 
 #[test]
 fn empty_log_binds_no_peer_to_a_directory() {
-    let (two, first, second) = (identity("c", 2), identity("c", 1), other_directory(1));
-    assert_eq!((hear(&two, &first), hear(&two, &second)), (Ok(()), Ok(())));
+    let (two, first, second) = (identity("c", 2), identity("c", 1), with_other_directory(1));
+    assert_eq!((try_handshake(&two, &first), try_handshake(&two, &second)), (Ok(()), Ok(())));
     two.on_committed(GROUP, LogIndex(1));
-    assert_eq!(hear(&two, &first), Err(Refusal::Wiped(id(1))), "the second may have voted");
+    assert_eq!(
+        try_handshake(&two, &first),
+        Err(Refusal::Wiped(id(1))),
+        "the second may have voted"
+    );
 }
 
 #[test]
-fn wiped_founder_joins_after_it_was_removed_and_added() {
+fn wiped_initial_member_rejoins_after_remove_and_add() {
     let [one, two, three] = [1, 2, 3].map(|number| identity("c", number));
-    let wiped = other_directory(1);
-    commit(&two, 2, &named(&[&one, &two, &three]));
-    assert_eq!(hear(&two, &wiped), Err(Refusal::Wiped(id(1))));
-    assert_eq!(hear(&wiped, &two), Err(Refusal::Displaced(id(1))));
-    let rest = named(&[&two, &three]);
-    two.on_members(GROUP, &rest, LogIndex(5));
-    assert_eq!(hear(&two, &wiped), Err(Refusal::Wiped(id(1))), "that may not be committed");
+    let wiped = with_other_directory(1);
+    commit_membership(&two, 2, &membership_with_ids(&[&one, &two, &three]));
+    assert_eq!(try_handshake(&two, &wiped), Err(Refusal::Wiped(id(1))));
+    assert_eq!(try_handshake(&wiped, &two), Err(Refusal::Displaced(id(1))));
+    let rest = membership_with_ids(&[&two, &three]);
+    two.on_membership(GROUP, &rest, LogIndex(5));
+    assert_eq!(
+        try_handshake(&two, &wiped),
+        Err(Refusal::Wiped(id(1))),
+        "that may not be committed"
+    );
     two.on_committed(GROUP, LogIndex(5));
-    assert_eq!(hear(&two, &wiped), Err(Refusal::Stranger(id(1))));
-    commit(&two, 6, &rest.with_learner(id(1)).unwrap());
-    assert_eq!(hear(&two, &wiped), Err(Refusal::MustJoin(id(1))));
-    assert_eq!((hear(&wiped, &two), wiped.added_by().remove(&GROUP)), (Ok(()), Some(id(2))));
+    assert_eq!(try_handshake(&two, &wiped), Err(Refusal::NonMember(id(1))));
+    commit_membership(&two, 6, &rest.with_learner(id(1)).unwrap());
+    assert_eq!(try_handshake(&two, &wiped), Err(Refusal::MustJoin(id(1))));
+    assert_eq!(
+        (try_handshake(&wiped, &two), wiped.added_by().remove(&GROUP)),
+        (Ok(()), Some(id(2)))
+    );
     two.check_welcome(Some(wiped.welcome()), id(1)).unwrap();
-    assert_eq!(hear(&two, &wiped), Ok(()));
+    assert_eq!(try_handshake(&two, &wiped), Ok(()));
 }
 
 #[test]
-fn any_group_that_names_another_directory_refuses_the_node() {
+fn directory_mismatch_in_any_group_refuses_peer() {
     let [one, two, three] = [1, 2, 3].map(|number| identity("c", number));
-    let log = vec![(LogIndex(2), named(&[&one, &two, &three]))];
-    two.update(|admission| admission.enter(GroupId(1), log, false));
-    assert_eq!(hear(&two, &other_directory(1)), Err(Refusal::Wiped(id(1))));
-    two.update(|admission| admission.leave(GroupId(1)));
-    assert_eq!(hear(&two, &other_directory(1)), Ok(()));
-    two.update(|admission| admission.leave(GROUP));
-    assert_eq!(hear(&two, &one), Err(Refusal::NoGroup));
+    let log = vec![(LogIndex(2), membership_with_ids(&[&one, &two, &three]))];
+    two.update_admission(|admission| admission.enter(GroupId(1), log, false));
+    assert_eq!(try_handshake(&two, &with_other_directory(1)), Err(Refusal::Wiped(id(1))));
+    two.update_admission(|admission| admission.leave(GroupId(1)));
+    assert_eq!(try_handshake(&two, &with_other_directory(1)), Ok(()));
+    two.update_admission(|admission| admission.leave(GROUP));
+    assert_eq!(try_handshake(&two, &one), Err(Refusal::NoGroup));
 }
 
 #[tokio::test(start_paused = true)]
-async fn stream_of_removed_node_ends_after_the_farewell() {
+async fn stream_of_removed_node_ends_after_grace_period() {
     let [one, two, three] = [1, 2, 3].map(|number| identity("c", number));
-    let stream = visit(&two, &three).unwrap();
+    let stream = open_session(&two, &three).unwrap();
     let mut refused = std::pin::pin!(two.until_refused(stream.peer.clone()));
-    commit(&two, 2, &named(&[&one, &two, &three]));
-    two.on_members(GROUP, &named(&[&one, &two]), LogIndex(5));
-    assert!(tokio::time::timeout(10 * FAREWELL, &mut refused).await.is_err(), "not committed");
+    commit_membership(&two, 2, &membership_with_ids(&[&one, &two, &three]));
+    two.on_membership(GROUP, &membership_with_ids(&[&one, &two]), LogIndex(5));
+    assert!(tokio::time::timeout(10 * GOAWAY, &mut refused).await.is_err(), "not committed");
     two.on_committed(GROUP, LogIndex(5));
-    let again = two.name(&named(&[&one, &two]).with_learner(id(3)).unwrap(), None);
+    let again = two
+        .add_directory_ids(&membership_with_ids(&[&one, &two]).with_learner(id(3)).unwrap(), None);
     assert_eq!(again.directory(id(3)), None, "a new member with its number is another node");
-    commit(&three, 2, &named(&[&one, &two, &three]));
-    assert_eq!((hear(&two, &three), two.displaced_by.get()), (Err(Refusal::Stranger(id(3))), None));
+    commit_membership(&three, 2, &membership_with_ids(&[&one, &two, &three]));
+    assert_eq!(
+        (try_handshake(&two, &three), two.displaced_by.get()),
+        (Err(Refusal::NonMember(id(3))), None)
+    );
     let begin = tokio::time::Instant::now();
-    assert_eq!((refused.await, begin.elapsed()), (Refusal::Stranger(id(3)), FAREWELL));
+    assert_eq!((refused.await, begin.elapsed()), (Refusal::NonMember(id(3)), GOAWAY));
 }
 
 /// Node 2 was away while node 3 was replaced, and the old machine has connected first.
 #[test]
-fn successor_takes_the_number_from_a_connected_predecessor() {
+fn replacement_node_evicts_session_of_predecessor() {
     let [one, two, old] = [1, 2, 3].map(|number| identity("c", number));
-    let new = other_directory(3);
+    let new = with_other_directory(3);
     for node in [&two, &old] {
-        commit(node, 2, &named(&[&one, &two, &old]));
+        commit_membership(node, 2, &membership_with_ids(&[&one, &two, &old]));
     }
-    commit(&new, 9, &named(&[&one, &two, &new]));
-    let first = visit(&two, &old).unwrap();
-    let second = visit(&two, &new).unwrap();
+    commit_membership(&new, 9, &membership_with_ids(&[&one, &two, &new]));
+    let first = open_session(&two, &old).unwrap();
+    let second = open_session(&two, &new).unwrap();
     let refused = Refusal::SecondProcess(id(3));
     assert_eq!(two.until_refused(first.peer.clone()).now_or_never(), Some(refused.clone()));
     drop(first);
-    assert_eq!(hear(&two, &old), Err(refused));
+    assert_eq!(try_handshake(&two, &old), Err(refused));
     assert_eq!(two.until_refused(second.peer.clone()).now_or_never(), None);
 }
 
 /// The same, but node 2 has called the old machine, which has not called back.
 #[test]
-fn successor_that_calls_ends_the_stream_to_its_predecessor() {
+fn replacement_node_ends_outgoing_stream_to_predecessor() {
     let [one, two, old] = [1, 2, 3].map(|number| identity("c", number));
-    let new = other_directory(3);
+    let new = with_other_directory(3);
     for node in [&two, &old] {
-        commit(node, 2, &named(&[&one, &two, &old]));
+        commit_membership(node, 2, &membership_with_ids(&[&one, &two, &old]));
     }
-    commit(&new, 9, &named(&[&one, &two, &new]));
+    commit_membership(&new, 9, &membership_with_ids(&[&one, &two, &new]));
     let called = two.check_welcome(Some(old.welcome()), id(3)).unwrap();
-    let _stream = visit(&two, &new).unwrap();
+    let _stream = open_session(&two, &new).unwrap();
     assert_eq!(two.until_refused(called).now_or_never(), Some(Refusal::SecondProcess(id(3))));
 }
 
 #[test]
-fn a_hostile_name_stays_one_short_line() {
+fn refusal_escapes_and_truncates_cluster_name() {
     let refusal = Refusal::Cluster { theirs: "\n".repeat(100_000), ours: "c".into() };
     assert!(!refusal.to_string().contains('\n') && refusal.to_string().len() < 300);
 }
 
 #[test]
-fn a_callee_that_is_someone_else_is_refused() {
+fn welcome_from_unexpected_node_is_refused() {
     let one = identity("c", 1);
     let (meant, this) = (id(2), id(3));
     let welcome = identity("c", 3).welcome();
@@ -226,26 +246,26 @@ fn a_callee_that_is_someone_else_is_refused() {
 }
 
 #[test]
-fn a_second_process_of_the_same_node_waits_until_the_first_is_gone() {
+fn duplicate_process_is_refused_until_first_disconnects() {
     let (two, first, on_a_copy) = (identity("c", 2), identity("c", 1), identity("c", 1));
-    let streams = [(); 2].map(|()| visit(&two, &first).unwrap());
-    for second in [&other_directory(1), &on_a_copy] {
+    let streams = [(); 2].map(|()| open_session(&two, &first).unwrap());
+    for second in [&with_other_directory(1), &on_a_copy] {
         let refused = Err(Refusal::SecondProcess(id(1)));
-        assert_eq!(hear(&two, second), refused);
+        assert_eq!(try_handshake(&two, second), refused);
         let called = two.check_welcome(Some(second.welcome()), id(1));
         assert_eq!(called.map(drop), refused, "nor is it called");
     }
     drop(streams);
-    assert_eq!(hear(&two, &on_a_copy), Ok(()));
+    assert_eq!(try_handshake(&two, &on_a_copy), Ok(()));
 }
 
 /// Node 2 was away while node 3 was replaced by a node of an earlier release, which has restarted.
 #[test]
-fn successor_without_a_cluster_id_gets_that_of_the_log_that_names_this_node() {
+fn replacement_without_cluster_id_inherits_local_one() {
     let [one, two, old] = [1, 2, 3].map(|number| identity("c", number));
-    let new = other_directory(3);
-    commit(&two, 2, &named(&[&one, &two, &old]));
-    commit(&new, 9, &named(&[&one, &two, &new]));
+    let new = with_other_directory(3);
+    commit_membership(&two, 2, &membership_with_ids(&[&one, &two, &old]));
+    commit_membership(&new, 9, &membership_with_ids(&[&one, &two, &new]));
     let mut hello = new.hello(id(2));
     hello.membership.as_mut().unwrap().cluster.clear();
     assert_eq!(two.check_hello(&hello).unwrap().peer.origin(GROUP).cluster, one.directory());

@@ -7,7 +7,7 @@ use crate::links::handshake::Refused;
 
 /// The last answer of a peer. It outlasts the peer: a cluster still exists while it is down.
 #[derive(Clone, Debug, Default)]
-pub(crate) enum Answer {
+pub(crate) enum HandshakeResult {
     /// The first call has not ended yet.
     #[default]
     Pending,
@@ -17,9 +17,9 @@ pub(crate) enum Answer {
     Refused(Refused),
 }
 
-impl Answer {
+impl HandshakeResult {
     /// Records a failed or lost connection.
-    pub(super) fn note_failure(&mut self, why: &LinkError) {
+    pub(super) fn record_failure(&mut self, why: &LinkError) {
         match why.refusal() {
             Some(refused) if refused.ends_founder => *self = Self::Refused(refused),
             _ if matches!(self, Self::Pending) => *self = Self::Unreachable,
@@ -28,7 +28,7 @@ impl Answer {
     }
 
     /// Whether the peer has an empty log.
-    pub(crate) fn is_empty(&self) -> bool {
+    pub(crate) fn has_empty_log(&self) -> bool {
         matches!(self, Self::Welcome(greeting) if greeting.groups.iter().any(|it| it.is_empty))
     }
 

@@ -8,7 +8,7 @@ use raft_core::Envelope;
 use tokio_util::sync::CancellationToken;
 
 use super::linger::Linger;
-use super::{LinkTask, Request, request, unless_ended};
+use super::{LinkTask, Request, peer_request, unless_stream_ends};
 use crate::links::connect::{BULK_KEEPALIVE_TIMEOUT, LinkError};
 use crate::links::wire;
 
@@ -18,7 +18,7 @@ const PIECES_IDLE: Duration = Duration::from_secs(10);
 impl LinkTask {
     /// Sends log entries while the link for urgent messages is connected. This is pipelining: a
     /// frame does not wait for the acknowledgement of earlier ones. raft-core limits the window.
-    pub(super) async fn run_for_entries(mut self, stop: CancellationToken) {
+    pub(super) async fn run_entry_lane(mut self, stop: CancellationToken) {
         let mut connected = self.state.connected.subscribe();
         stop.run_until_cancelled(async {
             while connected.wait_for(|connected| *connected).await.is_ok() {
@@ -54,16 +54,16 @@ impl LinkTask {
                     linger.next(&mut self.queue).await.ok_or(LinkError::Closed)?,
                 ))
             };
-            let (room, (notice, first)) = unless_ended(&mut replies, timer, next).await??;
+            let (room, (notice, first)) = unless_stream_ends(&mut replies, timer, next).await??;
             // The frame may take long to arrive, so it has no clock.
-            let envelopes = self.with_waiting(notice.into_iter().chain([first]));
+            let envelopes = self.fill_frame(notice.into_iter().chain([first]));
             let frame = wire::Frame { envelopes, ..wire::Frame::default() };
-            room.send(request(Request::Frame(frame)));
+            room.send(peer_request(Request::Frame(frame)));
         }
     }
 
     /// Sends snapshot chunks. Connects when there is one, and disconnects when there are no more.
-    pub(super) async fn run_for_pieces(mut self, stop: CancellationToken) {
+    pub(super) async fn run_chunk_lane(mut self, stop: CancellationToken) {
         let mut connected = self.state.connected.subscribe();
         stop.run_until_cancelled(async {
             while let Some(first) = self.queue.recv().await {
@@ -71,7 +71,7 @@ impl LinkTask {
                 connected.mark_unchanged();
                 let end = tokio::select! {
                     _ = connected.changed() => Err(LinkError::Closed),
-                    end = self.connect_and_send_pieces(first) => end,
+                    end = self.connect_and_send_chunks(first) => end,
                 };
                 self.state.pieces.reset(false);
                 match end {
@@ -87,7 +87,7 @@ impl LinkTask {
         .await;
     }
 
-    async fn connect_and_send_pieces(&mut self, first: Envelope) -> Result<(), LinkError> {
+    async fn connect_and_send_chunks(&mut self, first: Envelope) -> Result<(), LinkError> {
         let state = Arc::clone(&self.state);
         let timer = &state.pieces;
         let ((requests, mut replies), _) = self.connect(BULK_KEEPALIVE_TIMEOUT, timer).await?;
@@ -97,11 +97,11 @@ impl LinkTask {
             let envelopes = vec![piece.into()];
             // The frame may take long to arrive, so it has no clock.
             let frame =
-                request(Request::Frame(wire::Frame { envelopes, ..wire::Frame::default() }));
-            let sent = unless_ended(&mut replies, timer, requests.send(frame)).await?;
+                peer_request(Request::Frame(wire::Frame { envelopes, ..wire::Frame::default() }));
+            let sent = unless_stream_ends(&mut replies, timer, requests.send(frame)).await?;
             sent.map_err(|_| LinkError::Closed)?;
             let waiting = tokio::time::timeout(PIECES_IDLE, self.queue.recv());
-            next = unless_ended(&mut replies, timer, waiting).await?.ok().flatten();
+            next = unless_stream_ends(&mut replies, timer, waiting).await?.ok().flatten();
         }
         Ok(())
     }

@@ -14,21 +14,21 @@ pub(super) enum Lane {
     /// Log entries, in order. Sending them may take seconds.
     Entries,
     /// Chunks of snapshots.
-    Pieces,
+    Chunks,
 }
 
 /// Distinguishes heartbeats from other AppendEntries messages without entries, by the last round of
 /// each group.
 #[derive(Debug, Default)]
-pub(super) struct Heartbeats {
+pub(super) struct LaneSelector {
     rounds: Mutex<BTreeMap<GroupId, (Term, Round)>>,
 }
 
-impl Heartbeats {
+impl LaneSelector {
     /// Chooses the lane of a message. Call this for every message, in order.
     pub(super) fn lane_of(&self, envelope: &Envelope) -> Lane {
         match &envelope.message {
-            Message::SnapshotChunk { .. } => Lane::Pieces,
+            Message::SnapshotChunk { .. } => Lane::Chunks,
             Message::AppendEntries { entries, round, .. } => {
                 let latest = (envelope.term, *round);
                 let mut rounds = self.rounds.lock().unwrap_or_else(PoisonError::into_inner);
@@ -51,7 +51,7 @@ pub(super) mod tests {
 
     use super::*;
 
-    pub(crate) fn append(group: u64, round: u64, entries: u64) -> Envelope {
+    pub(crate) fn append_entries(group: u64, round: u64, entries: u64) -> Envelope {
         let entry = |index| Entry {
             index: LogIndex(index),
             term: Term(1),
@@ -67,9 +67,10 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn only_the_heartbeats_of_each_group_overtake_its_entries() {
-        let heartbeats = Heartbeats::default();
-        let lane_of = |group, round, entries| heartbeats.lane_of(&append(group, round, entries));
+    fn only_heartbeats_overtake_entries_of_their_group() {
+        let heartbeats = LaneSelector::default();
+        let lane_of =
+            |group, round, entries| heartbeats.lane_of(&append_entries(group, round, entries));
         assert_eq!(lane_of(0, 1, 3), Lane::Entries);
         assert_eq!(lane_of(0, 1, 0), Lane::Entries, "it tells what is committed");
         assert_eq!(lane_of(0, 2, 0), Lane::Urgent);

@@ -52,12 +52,12 @@ mod tests {
 
     use super::*;
     use crate::groups::fair_queue::fair_queue;
-    use crate::links::peer::lane::tests::append;
+    use crate::links::peer::lane::tests::append_entries;
 
     #[tokio::test(start_paused = true)]
-    async fn a_notice_waits_only_on_a_busy_link_and_entries_never() {
+    async fn commit_notice_lingers_only_on_busy_link() {
         let (sender, mut queue) = fair_queue(8, 1 << 20);
-        let (notice, entries) = (append(0, 1, 0), append(0, 1, 1));
+        let (notice, entries) = (append_entries(0, 1, 0), append_entries(0, 1, 1));
         let send = |message: &Envelope| sender.try_send(message.clone()).unwrap();
         let alone = |message: &Envelope| Some((None, message.clone()));
         let mut linger = Linger::default();

@@ -9,7 +9,7 @@ use raft_core::NodeId;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
-use super::Answer;
+use super::HandshakeResult;
 use crate::links::handshake::Refused;
 use crate::links::receipts::ReceiptTimer;
 use crate::telemetry::meters::dropped_messages;
@@ -26,7 +26,7 @@ pub(super) struct LinkState {
     pub(super) heard: AtomicBool,
     /// The reason why the peer refuses this node, as the peer words it.
     pub(super) refusal: Mutex<Option<Refused>>,
-    pub(super) answer: Mutex<Answer>,
+    pub(super) answer: Mutex<HandshakeResult>,
     pub(super) error: Mutex<Option<String>>,
     /// The timer of each lane.
     pub(super) urgent: ReceiptTimer,
@@ -59,7 +59,7 @@ impl LinkState {
         self.refusal.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(super) fn answer(&self) -> MutexGuard<'_, Answer> {
+    pub(super) fn answer(&self) -> MutexGuard<'_, HandshakeResult> {
         self.answer.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -74,7 +74,7 @@ impl LinkState {
     }
 
     fn is_stalled(&self) -> bool {
-        let is_stalled = |timer: &ReceiptTimer| timer.is_stalled_beside(&self.urgent);
+        let is_stalled = |timer: &ReceiptTimer| timer.is_stalled_relative_to(&self.urgent);
         self.is_connected() && (is_stalled(&self.entries) || is_stalled(&self.pieces))
     }
 
@@ -88,7 +88,7 @@ impl LinkState {
         self.is_connected() && stalled_at.is_some_and(|at| at.elapsed() < STALL_REMEMBERED)
     }
 
-    pub(super) fn drop_one(&self) {
+    pub(super) fn count_dropped(&self) {
         self.dropped.fetch_add(1, Ordering::Relaxed);
         self.dropped_meter.increment(1);
     }

@@ -1,7 +1,7 @@
 //! Which nodes have links, and for how long.
 
 use super::*;
-use crate::fuzz::identity_of;
+use crate::fuzz::test_identity;
 
 fn id(id: u64) -> NodeId {
     NodeId::new(id).unwrap()
@@ -12,79 +12,79 @@ fn members<const N: usize>(ids: [u64; N]) -> Membership {
 }
 
 /// The links of node 1, which begins with the members 1 to 3.
-fn links() -> Arc<Links> {
-    let identity = Arc::new(identity_of("c", 1, &[1, 2, 3], 0));
+fn start_links() -> Arc<Links> {
+    let identity = Arc::new(test_identity("c", 1, &[1, 2, 3], 0));
     let (groups, tasks, stop) = (Arc::default(), TaskTracker::new(), CancellationToken::new());
     let links = Links::start(&identity, &groups, &tasks, &stop);
-    links.follow(GroupId(0), &members([1, 2, 3]));
+    links.set_members(GroupId(0), &members([1, 2, 3]));
     links
 }
 
-fn linked(links: &Links) -> Vec<u64> {
+fn linked_ids(links: &Links) -> Vec<u64> {
     links.statuses().iter().map(|link| link.id.get()).collect()
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_former_member_is_forgotten_after_a_while_unless_it_goes_on_talking() {
-    let links = links();
-    links.follow(GroupId(0), &members([1, 3]));
+async fn link_to_former_member_expires_unless_frames_arrive() {
+    let links = start_links();
+    links.set_members(GroupId(0), &members([1, 3]));
     for _ in 0..5 {
-        links.heard(id(2), 0);
+        links.on_frame(id(2), 0);
         tokio::time::advance(FORMER_MEMBER_KEPT).await;
-        links.follow(GroupId(0), &members([1, 3]));
-        assert_eq!(linked(&links), [2, 3]);
+        links.set_members(GroupId(0), &members([1, 3]));
+        assert_eq!(linked_ids(&links), [2, 3]);
     }
     tokio::time::advance(FORMER_MEMBER_KEPT).await;
-    links.follow(GroupId(0), &members([1, 3]));
-    assert_eq!(linked(&links), [3]);
-    links.heard(id(2), 0);
-    assert_eq!(linked(&links), [2, 3], "it may lead now, by entries that this log lacks");
+    links.set_members(GroupId(0), &members([1, 3]));
+    assert_eq!(linked_ids(&links), [3]);
+    links.on_frame(id(2), 0);
+    assert_eq!(linked_ids(&links), [2, 3], "it may lead now, by entries that this log lacks");
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_members_of_a_group_that_stops_are_forgotten_unless_another_one_has_them() {
-    let links = links();
-    links.follow(GroupId(1), &members([1, 3, 4]));
+async fn stopping_group_drops_only_unshared_links() {
+    let links = start_links();
+    links.set_members(GroupId(1), &members([1, 3, 4]));
     // This node is not a member of that group, so it needs no links for it.
-    links.follow(GroupId(2), &members([5, 6]));
-    assert_eq!(linked(&links), [2, 3, 4]);
+    links.set_members(GroupId(2), &members([5, 6]));
+    assert_eq!(linked_ids(&links), [2, 3, 4]);
     links.leave_group(GroupId(0));
-    assert_eq!(linked(&links), [3, 4]);
-    links.wake(id(7));
-    assert_eq!(linked(&links), [3, 4, 7], "it was let in, and may be about to become a member");
+    assert_eq!(linked_ids(&links), [3, 4]);
+    links.connect_now(id(7));
+    assert_eq!(linked_ids(&links), [3, 4, 7], "it was let in, and may be about to become a member");
     links.leave_group(GroupId(1));
-    assert_eq!(linked(&links), [7]);
+    assert_eq!(linked_ids(&links), [7]);
     links.leave_group(GroupId(2));
-    assert!(linked(&links).is_empty());
+    assert!(linked_ids(&links).is_empty());
 }
 
 /// A new member may be asked to lead at once, and then needs the votes of the nodes that refused
 /// it.
 #[tokio::test(start_paused = true)]
-async fn a_change_of_members_ends_the_backoff() {
-    let links = links();
+async fn membership_change_resets_backoff() {
+    let links = start_links();
     // The clock is paused. This lets the tasks run, and is shorter than any backoff.
     let run_tasks = || tokio::time::sleep(Duration::from_millis(1));
     run_tasks().await;
     let refused = Refused {
-        why: Refusal::Stranger(id(1)).to_string(),
+        why: Refusal::NonMember(id(1)).to_string(),
         ends_founder: false,
         other_directory: false,
     };
     *links.links()[&id(2)].state.refusal() = Some(refused);
 
-    links.follow(GroupId(0), &members([1, 2, 3]));
+    links.set_members(GroupId(0), &members([1, 2, 3]));
     run_tasks().await;
-    assert!(links.refusal().is_some(), "the same members are no reason for another attempt");
-    links.follow(GroupId(0), &members([1, 2, 3, 4]));
+    assert!(links.any_refusal().is_some(), "the same members are no reason for another attempt");
+    links.set_members(GroupId(0), &members([1, 2, 3, 4]));
     run_tasks().await;
-    assert_eq!(links.refusal(), None, "another attempt has replaced the refusal");
+    assert_eq!(links.any_refusal(), None, "another attempt has replaced the refusal");
 }
 
 /// A simulation has one thread, and cannot show this.
 #[tokio::test]
-async fn statuses_while_a_link_changes_do_not_deadlock() {
-    let (links, (done, ended)) = (links(), std::sync::mpsc::channel());
+async fn status_reads_during_link_changes_do_not_deadlock() {
+    let (links, (done, ended)) = (start_links(), std::sync::mpsc::channel());
     let state = Arc::clone(&links.links()[&id(2)].state);
     let reader = std::thread::spawn(move || {
         (0..20_000).for_each(|_| drop(links.statuses()));

@@ -12,7 +12,7 @@ use tonic::Code;
 use tonic::transport::Channel;
 
 use super::*;
-use crate::fuzz::identity_of;
+use crate::fuzz::test_identity;
 use crate::inbox::pending::Failure;
 use crate::links::connect::connect;
 use crate::links::convert::answer_from_wire;
@@ -21,7 +21,7 @@ use crate::links::wire::peer_request::Content as Peer;
 use crate::links::wire::raft_client::RaftClient;
 use crate::node::testing::start_on_disk;
 
-mod liars;
+mod impersonation;
 
 fn id(number: u64) -> NodeId {
     NodeId::new(number).unwrap()
@@ -39,7 +39,7 @@ async fn setup() -> Setup {
     let peers: BTreeMap<_, _> = peers.collect();
     let (node, _task) = start_on_disk(&SimDisk::new(1), peers).await;
     let SocketAddr::V4(address) = node.local_addr() else { panic!("it listens on 127.0.0.1") };
-    let identity = identity_of("test", 2, &[1, 2, 3], 0);
+    let identity = test_identity("test", 2, &[1, 2, 3], 0);
     let address = address.to_string();
     identity.book.merge(vec![wire::Member { node: 1, address, version: 1, ..Default::default() }]);
     let client = connect(&identity, id(1), 0).await.unwrap();
@@ -47,7 +47,10 @@ async fn setup() -> Setup {
 }
 
 /// Sends these requests on a stream, and returns how the stream ends.
-async fn peer_end(client: &mut RaftClient<Channel>, requests: Vec<Peer>) -> Result<(), Status> {
+async fn send_until_closed(
+    client: &mut RaftClient<Channel>,
+    requests: Vec<Peer>,
+) -> Result<(), Status> {
     let requests = requests.into_iter().map(|content| {
         let content = Some(content);
         wire::PeerRequest { content }
@@ -78,7 +81,7 @@ fn frame(envelopes: Vec<wire::Envelope>) -> Peer {
 }
 
 #[tokio::test]
-async fn a_stream_of_messages_must_keep_the_rules() {
+async fn protocol_violation_closes_message_stream() {
     let Setup { node, mut client, identity } = setup().await;
     let hello = || Peer::Hello(identity.hello(id(1)));
     let mut other_version = identity.hello(id(1));
@@ -94,7 +97,7 @@ async fn a_stream_of_messages_must_keep_the_rules() {
         (vec![hello(), frame(vec![empty])], Code::InvalidArgument, "malformed message"),
     ];
     for (requests, code, reason) in cases {
-        let end = peer_end(&mut client, requests).await.unwrap_err();
+        let end = send_until_closed(&mut client, requests).await.unwrap_err();
         assert_eq!(end.code(), code, "{end}");
         assert!(end.message().contains(reason), "{end}");
     }
@@ -105,7 +108,8 @@ async fn a_stream_of_messages_must_keep_the_rules() {
     let append = wire::AppendEntries { entries: vec![huge], ..Default::default() };
     let mut envelope = read_index(2, 1);
     envelope.message = Some(wire::envelope::Message::AppendEntries(append));
-    let end = peer_end(&mut client, vec![hello(), frame(vec![envelope])]).await.unwrap_err();
+    let end =
+        send_until_closed(&mut client, vec![hello(), frame(vec![envelope])]).await.unwrap_err();
     assert_eq!(end.code(), Code::OutOfRange, "{end}");
     assert_eq!(node.status().raft.commit, LogIndex(0), "nothing has happened");
     node.shutdown().await;
@@ -113,13 +117,13 @@ async fn a_stream_of_messages_must_keep_the_rules() {
 
 /// Timestamps of entries follow the clocks of the other nodes, not only the node's own.
 #[tokio::test]
-async fn frames_tell_the_clock_of_their_sender() {
+async fn frame_clock_updates_cluster_time_and_peer_status() {
     let Setup { node, mut client, identity } = setup().await;
     let clock_ms = node.time().0 - 3_600_000;
     let frame = Peer::Frame(wire::Frame { clock_ms, ..wire::Frame::default() });
     let requests =
         vec![Peer::Hello(identity.hello(id(1))), frame, Peer::Hello(identity.hello(id(1)))];
-    peer_end(&mut client, requests).await.unwrap_err();
+    send_until_closed(&mut client, requests).await.unwrap_err();
     assert!((clock_ms..clock_ms + 60_000).contains(&node.time().0));
     let told = async {
         while node.status().peers[0].clock_ahead_seconds.is_none() {
@@ -133,15 +137,15 @@ async fn frames_tell_the_clock_of_their_sender() {
 }
 
 #[tokio::test]
-async fn a_stranger_is_let_wait_for_its_greeting_only_so_long() {
+async fn stream_without_hello_times_out() {
     let Setup { node, mut client, .. } = setup().await;
-    let end = peer_end(&mut client, vec![]).await.unwrap_err();
+    let end = send_until_closed(&mut client, vec![]).await.unwrap_err();
     assert_eq!(end.code(), Code::InvalidArgument, "{end}");
     node.shutdown().await;
 }
 
 #[tokio::test]
-async fn a_stream_of_proposals_is_answered_one_by_one_by_a_node_that_does_not_lead() {
+async fn non_leader_answers_each_forwarded_proposal() {
     let Setup { node, mut client, identity } = setup().await;
     let proposal = |id, bytes| {
         let command = Bytes::from(vec![0; bytes]);
@@ -173,12 +177,12 @@ async fn a_stream_of_proposals_is_answered_one_by_one_by_a_node_that_does_not_le
 }
 
 #[tokio::test]
-async fn an_order_must_come_from_a_member_and_mean_something() {
+async fn admin_rpc_rejects_non_members_and_malformed_requests() {
     use wire::order_request::Order;
     let Setup { node, mut client, identity } = setup().await;
     let remove = |id| Some(Order::RemoveMember(id));
     let hello = || Some(identity.hello(id(1)));
-    let stranger = identity_of("test", 9, &[1, 2, 3, 9], 0);
+    let stranger = test_identity("test", 9, &[1, 2, 3, 9], 0);
     for (hello, order, code, reason) in [
         (None, remove(3), Code::InvalidArgument, "it did not say who it is"),
         (Some(stranger.hello(id(1))), remove(3), Code::PermissionDenied, "n9 is not one of"),
@@ -194,7 +198,7 @@ async fn an_order_must_come_from_a_member_and_mean_something() {
     let request = wire::OrderRequest { hello, timeout_ms: 1000, order, group: 0, as_of: None };
     let reply = client.order(request).await.unwrap().into_inner();
     identity.check_welcome(reply.welcome, id(1)).unwrap();
-    let end = crate::links::convert::order_outcome_from_wire(reply.outcome);
+    let end = crate::links::convert::admin_outcome_from_wire(reply.outcome);
     assert_eq!(end, Err(crate::OrderError::NotLeader { leader: None }), "it does not lead");
     node.shutdown().await;
 }

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use raft_core::{ChunkOrder, Entry, Incoming, LogBase, Restored, Snapshot, SnapshotId, Write};
 use raft_wal::{Log, OpenError, OpenedLog, WalError};
 
-use super::{Job, Store, Unsure};
+use super::{InDoubt, Job, Store};
 use crate::storage::Storage;
 use crate::storage::durable::Durable;
 
@@ -23,7 +23,7 @@ impl Storage for Store {
             Job::Compact(_) | Job::Rewrite(_) => None,
         });
         let unsure = match &self.unsure {
-            Some(Unsure::Writes(writes)) => writes.as_slice(),
+            Some(InDoubt::Writes(writes)) => writes.as_slice(),
             _ => &[],
         };
         queued.chain(unsure).flat_map(Write::entries)
@@ -39,12 +39,12 @@ impl Storage for Store {
         let OpenedLog { log, restored, identity: _, report } = match opened {
             Ok(opened) => opened,
             Err(error) => {
-                self.check_refusal(&error);
+                self.check_open_error(&error);
                 self.may_resurface |= self.suspect || self.harmless.snapshot;
                 return Err(error);
             }
         };
-        self.compare(&restored, &log.snapshots().held(), &report);
+        self.check_recovery(&restored, &log.snapshots().held(), &report);
         self.starts += 1;
         self.found = report;
         self.log = Some(log);
@@ -55,7 +55,7 @@ impl Storage for Store {
     /// Ends the process or cuts the power.
     fn stop(&mut self) {
         self.note_rolls();
-        self.copy_something();
+        self.save_random_file_copy();
         if let Some(log) = &self.log {
             self.ended_marked = log.is_marked();
         }
@@ -102,17 +102,17 @@ impl Storage for Store {
             Err(error) if error.is_no_space() => {}
             Err(_) => self.half_made.push((base, bytes.len() as u64)),
         }
-        self.unless_cut_off(kept)
+        self.fail_if_power_lost(kept)
     }
 
     fn read_chunk(&mut self, order: &ChunkOrder) -> Result<Option<Bytes>, WalError> {
         let read = self.log().snapshots().read_chunk(order);
-        self.unless_cut_off(read)
+        self.fail_if_power_lost(read)
     }
 
     fn store(&mut self, incoming: Incoming) -> Result<Option<(SnapshotId, u64)>, WalError> {
         let held = self.log().snapshots().store(incoming);
-        self.unless_cut_off(held)
+        self.fail_if_power_lost(held)
     }
 
     fn content(&mut self, snapshot: &Snapshot) -> Result<Vec<u8>, WalError> {

@@ -7,10 +7,10 @@ use std::sync::{Arc, Mutex};
 use raft_grpc::{Consistency, Joining, LogIndex, NodeConfig, PeerSecurity, ProposeError, RoleKind};
 use raft_testkit::{Link, Machine};
 
-use super::{Counter, Node, address, finish, id, until, wait_for, world};
+use super::{Counter, Node, block_on, id, unused_address, wait_for, wait_until, world};
 
 /// The name of a node's machine in the trace.
-pub(crate) fn name(config: &NodeConfig) -> String {
+pub(crate) fn machine_name(config: &NodeConfig) -> String {
     format!("{}@{}", config.id, config.listen)
 }
 
@@ -29,7 +29,7 @@ pub(crate) struct Cluster {
 impl Cluster {
     /// Creates the nodes 1 to `size` without starting them.
     pub(crate) fn new(size: usize) -> Self {
-        let addresses: Vec<_> = (1..=size).map(|number| (id(number), address())).collect();
+        let addresses: Vec<_> = (1..=size).map(|number| (id(number), unused_address())).collect();
         let peers: BTreeMap<_, _> =
             addresses.iter().map(|(id, at)| (*id, at.to_string())).collect();
         let mut cluster = Self::default();
@@ -42,15 +42,15 @@ impl Cluster {
     }
 
     /// The same with nodes that take snapshots often, and keep few of the entries in them.
-    pub(crate) fn forgetful(size: usize) -> Self {
-        Self::new(size).with(|config| {
+    pub(crate) fn compacting(size: usize) -> Self {
+        Self::new(size).with_config(|config| {
             config.segment_bytes = 64 << 10;
             config.snapshot_after_bytes = 8 << 10;
             config.trailing_bytes_max = 2 << 10;
         })
     }
 
-    pub(crate) fn with(mut self, change: impl FnMut(&mut NodeConfig)) -> Self {
+    pub(crate) fn with_config(mut self, change: impl FnMut(&mut NodeConfig)) -> Self {
         self.configs.iter_mut().for_each(change);
         self
     }
@@ -66,7 +66,7 @@ impl Cluster {
 
     /// Adds a machine without starting its node, and returns its number.
     pub(crate) fn add(&mut self, config: NodeConfig) -> usize {
-        let machine = world().machine_at(&name(&config), config.listen.ip());
+        let machine = world().machine_at(&machine_name(&config), config.listen.ip());
         // Turned on, so that it refuses connections.
         machine.spawn(async {});
         machine.kill();
@@ -79,13 +79,13 @@ impl Cluster {
     pub(crate) fn add_joining(&mut self, id_number: usize) -> usize {
         let mut config = self.configs[0].clone();
         config.peers.remove(&id(id_number));
-        (config.id, config.listen, config.join) = (id(id_number), address(), true);
+        (config.id, config.listen, config.join) = (id(id_number), unused_address(), true);
         config.advertise = None;
         self.add(config)
     }
 
     /// Gives a stopped node another port, and returns its new address.
-    pub(crate) fn relocate(&mut self, number: usize) -> SocketAddr {
+    pub(crate) fn change_port(&mut self, number: usize) -> SocketAddr {
         let listen = &mut self.configs[number - 1].listen;
         listen.set_port(listen.port() + 1);
         *listen
@@ -99,7 +99,7 @@ impl Cluster {
         let (padding, gate) = (self.padding, Arc::clone(&self.gate));
         let counter = Counter { padding, gate, ..Counter::default() };
         let (machine, config) = (self.machine(number), self.configs[number - 1].clone());
-        let started = finish(machine.spawn(raft_grpc::start(config, counter)));
+        let started = block_on(machine.spawn(raft_grpc::start(config, counter)));
         self.nodes.insert(number, Node::new(machine, started.expect("the node starts")));
     }
 
@@ -108,7 +108,7 @@ impl Cluster {
         self.take(number);
     }
 
-    /// Leaves a node out of [`Self::running`].
+    /// Leaves a node out of [`Self::running_nodes`].
     pub(crate) fn take(&mut self, number: usize) -> Node {
         self.nodes.remove(&number).expect("it runs")
     }
@@ -122,7 +122,7 @@ impl Cluster {
     }
 
     /// The numbers of the running nodes.
-    pub(crate) fn running(&self) -> Vec<usize> {
+    pub(crate) fn running_nodes(&self) -> Vec<usize> {
         self.nodes.keys().copied().collect()
     }
 
@@ -145,7 +145,7 @@ impl Cluster {
     }
 
     /// The index at which the log of a node begins.
-    pub(crate) fn base(&self, number: usize) -> LogIndex {
+    pub(crate) fn log_base(&self, number: usize) -> LogIndex {
         self.node(number).status().raft.base.index
     }
 
@@ -162,25 +162,28 @@ impl Cluster {
     }
 
     /// The node of [`Self::leader`].
-    pub(crate) fn leading(&self) -> Node {
+    pub(crate) fn leader_node(&self) -> Node {
         self.node(self.leader())
     }
 
     /// A running node that does not lead.
     pub(crate) fn follower(&self) -> usize {
         let leader = self.leader();
-        self.running().into_iter().find(|&number| number != leader).expect("more than one runs")
+        self.running_nodes()
+            .into_iter()
+            .find(|&number| number != leader)
+            .expect("more than one runs")
     }
 
     /// Waits until another node than this one leads.
-    pub(crate) fn successor(&self, old: usize) -> usize {
+    pub(crate) fn wait_for_new_leader(&self, old: usize) -> usize {
         let leads = |&it: &usize| it != old && self.node(it).status().raft.role == RoleKind::Leader;
-        wait_for("another leader", || self.running().into_iter().find(leads))
+        wait_for("another leader", || self.running_nodes().into_iter().find(leads))
     }
 
     /// Waits until the log of every running node has the cluster's id and the directories of these
     /// nodes. Before that, nodes cannot tell it from another cluster of the same name.
-    pub(crate) fn until_named(&self) {
+    pub(crate) fn wait_for_cluster_id(&self) {
         let is_named = |node: &Node| {
             let status = node.status().raft;
             let lacks = |&number: &usize| {
@@ -191,12 +194,12 @@ impl Cluster {
                 && !self.nodes.keys().any(lacks)
                 && status.commit.min(status.durable) >= status.membership_index
         };
-        until("the cluster's id", || self.nodes.values().all(is_named));
+        wait_until("the cluster's id", || self.nodes.values().all(is_named));
     }
 
     /// Waits until an empty node waits to be added, for this reason.
-    pub(crate) fn until_joining(&self, number: usize, why: Joining) {
-        until("a node to wait for its addition", || {
+    pub(crate) fn wait_until_joining(&self, number: usize, why: Joining) {
+        wait_until("a node to wait for its addition", || {
             self.node(number).status().joining == Some(why)
         });
     }
@@ -204,7 +207,7 @@ impl Cluster {
     /// Waits until all running nodes have the same state, and returns its sum and its number of
     /// commands.
     pub(crate) fn agreed_state(&self) -> (u64, u64) {
-        let index = self.leading().query(Consistency::Linearizable, |it| it.applied().index);
+        let index = self.leader_node().query(Consistency::Linearizable, |it| it.applied().index);
         let fresh = Consistency::AtLeast(index.expect("the leader serves reads"));
         let state = |node: &Node| node.query(fresh, |it| (it.sum, it.commands, it.digest));
         let states = self.nodes.values().map(|node| state(node).expect("it catches up"));

@@ -6,17 +6,17 @@ use raft_grpc::{GroupId, Host, SharedDiskStats, StartError};
 use raft_testkit::{Machine, Task};
 use tokio::sync::{Notify, oneshot};
 
-use super::{Cluster, Counter, Node, finish, wait_for};
+use super::{Cluster, Counter, Node, block_on, wait_for};
 
 /// A running host. Its process owns it, because only there can it wait for its threads.
-pub(crate) struct Hosted {
+pub(crate) struct RunningHost {
     machine: Machine,
     host: Weak<Host>,
     stop: Rc<Notify>,
     life: Task<()>,
 }
 
-impl Hosted {
+impl RunningHost {
     pub(crate) fn start(cluster: &Cluster, number: usize) -> Self {
         let (machine, config) =
             (cluster.machine(number).clone(), cluster.configs[number - 1].clone());
@@ -31,14 +31,14 @@ impl Hosted {
         Self { machine, host: wait_for("a host to start", || host.try_recv().ok()), stop, life }
     }
 
-    pub(crate) fn try_run(&self, group: u64) -> Result<Node, StartError> {
+    pub(crate) fn try_start_group(&self, group: u64) -> Result<Node, StartError> {
         let host = self.host.upgrade().expect("it runs");
         let start = async move { host.start_group(GroupId(group), Counter::default()).await };
-        finish(self.machine.spawn(start)).map(|started| Node::new(&self.machine, started))
+        block_on(self.machine.spawn(start)).map(|started| Node::new(&self.machine, started))
     }
 
-    pub(crate) fn run(&self, group: u64) -> Node {
-        self.try_run(group).expect("the group starts")
+    pub(crate) fn start_group(&self, group: u64) -> Node {
+        self.try_start_group(group).expect("the group starts")
     }
 
     pub(crate) fn disk_stats(&self) -> SharedDiskStats {
@@ -47,7 +47,7 @@ impl Hosted {
 
     pub(crate) fn stop(self) {
         self.stop.notify_one();
-        finish(self.life);
+        block_on(self.life);
         self.machine.kill();
     }
 

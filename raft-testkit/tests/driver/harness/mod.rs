@@ -16,13 +16,13 @@ use futures_util::FutureExt as _;
 use generator::Gn;
 use raft_testkit::{Task, World};
 
-pub(crate) use cluster::{Cluster, name};
-pub(crate) use counter::{Counter, id, number_command, number_in};
-pub(crate) use host::Hosted;
+pub(crate) use cluster::{Cluster, machine_name};
+pub(crate) use counter::{Counter, decode_number, id, number_command};
+pub(crate) use host::RunningHost;
 pub(crate) use node::Node;
 
 /// The limit of virtual time for anything in a test.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
+pub(crate) const TEST_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// As much as `std` gives a thread, in words.
 const STACK_WORDS: usize = (2 << 20) / size_of::<usize>();
@@ -33,8 +33,8 @@ thread_local! {
 
 /// Runs a test in a new world.
 pub(crate) fn simulate(test: impl FnOnce() + Send + 'static) {
-    struct Leave;
-    impl Drop for Leave {
+    struct WorldGuard;
+    impl Drop for WorldGuard {
         fn drop(&mut self) {
             WORLD.take();
         }
@@ -42,7 +42,7 @@ pub(crate) fn simulate(test: impl FnOnce() + Send + 'static) {
     let seed = std::env::var("SEED").map_or(1, |seed| seed.parse().expect("SEED is a number"));
     World::run(seed, async |world| {
         WORLD.set(Some(world.clone()));
-        let _leave = Leave;
+        let _leave = WorldGuard;
         let sleeps = Gn::<()>::new_opt(STACK_WORDS, || {
             test();
             Duration::ZERO
@@ -60,7 +60,7 @@ pub(crate) fn world() -> World {
 /// Lets time pass until `look` returns a value.
 #[track_caller]
 pub(crate) fn wait_for<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
-    let deadline = world().now() + 2 * PATIENCE;
+    let deadline = world().now() + 2 * TEST_TIMEOUT;
     loop {
         if let Some(found) = look() {
             return found;
@@ -73,28 +73,28 @@ pub(crate) fn wait_for<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T 
 
 /// Lets time pass until the condition holds.
 #[track_caller]
-pub(crate) fn until(what: &str, mut holds: impl FnMut() -> bool) {
+pub(crate) fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
     wait_for(what, || holds().then_some(()));
 }
 
 /// Lets this much virtual time pass.
-pub(crate) fn pass(time: Duration) {
+pub(crate) fn advance_time(time: Duration) {
     let end = world().now() + time;
-    until("the time to pass", || world().now() >= end);
+    wait_until("the time to pass", || world().now() >= end);
 }
 
 /// The result of a task.
 #[track_caller]
-pub(crate) fn finish<T>(mut task: Task<T>) -> T {
+pub(crate) fn block_on<T>(mut task: Task<T>) -> T {
     wait_for("a task", || (&mut task).now_or_never()).expect("it neither panics nor is killed")
 }
 
 /// The address of a new machine.
-pub(crate) fn address() -> SocketAddr {
+pub(crate) fn unused_address() -> SocketAddr {
     SocketAddr::new(world().unused_address(), 7000)
 }
 
 /// The number of log lines that contain all of these parts.
-pub(crate) fn lines_with(parts: &[&str]) -> usize {
+pub(crate) fn count_lines_with(parts: &[&str]) -> usize {
     world().trace().lines().filter(|line| parts.iter().all(|part| line.contains(part))).count()
 }

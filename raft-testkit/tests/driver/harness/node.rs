@@ -13,7 +13,7 @@ use raft_grpc::{
 use raft_testkit::{Machine, Task};
 use tokio::sync::oneshot;
 
-use super::{Counter, PATIENCE, finish, number_command, number_in, wait_for};
+use super::{Counter, TEST_TIMEOUT, block_on, decode_number, number_command, wait_for};
 
 /// A running node.
 #[derive(Clone)]
@@ -29,11 +29,11 @@ impl Node {
         let end = Rc::new(OnceCell::new());
         let ended = Rc::clone(&end);
         machine.spawn(async move { ended.set(task.wait().await) });
-        Self { machine: machine.clone(), handle, end, timeout: PATIENCE }
+        Self { machine: machine.clone(), handle, end, timeout: TEST_TIMEOUT }
     }
 
     /// The same node with another timeout for each call.
-    pub(crate) fn within(&self, timeout: Duration) -> Self {
+    pub(crate) fn with_timeout(&self, timeout: Duration) -> Self {
         Self { timeout, ..self.clone() }
     }
 
@@ -52,7 +52,7 @@ impl Node {
         work: impl AsyncFnOnce(RaftHandle<Counter>, Duration) -> T + 'static,
     ) -> T {
         let timeout = self.timeout;
-        finish(self.spawn(async move |node| work(node, timeout).await))
+        block_on(self.spawn(async move |node| work(node, timeout).await))
     }
 
     pub(crate) fn status(&self) -> NodeStatus {
@@ -60,17 +60,17 @@ impl Node {
     }
 
     /// The result with which the node has ended, if it has.
-    pub(crate) fn end(&self) -> Option<&Result<(), Fatal>> {
+    pub(crate) fn exit_result(&self) -> Option<&Result<(), Fatal>> {
         self.end.get()
     }
 
     /// Waits until the node has ended.
-    pub(crate) fn life_end(&self) -> &Result<(), Fatal> {
-        wait_for("a node to end", || self.end())
+    pub(crate) fn wait_for_exit(&self) -> &Result<(), Fatal> {
+        wait_for("a node to end", || self.exit_result())
     }
 
     pub(crate) fn shutdown(&self) {
-        finish(self.spawn(async |node| node.shutdown().await));
+        block_on(self.spawn(async |node| node.shutdown().await));
     }
 
     /// Begins to propose a command.
@@ -81,11 +81,11 @@ impl Node {
 
     /// Adds a number, and returns the sum.
     pub(crate) fn propose(&self, addend: u64) -> Result<u64, ProposeError> {
-        finish(self.submit(number_command(addend))).map(|response| number_in(&response))
+        block_on(self.submit(number_command(addend))).map(|response| decode_number(&response))
     }
 
     /// Adds 1 `times` times, with a hundred clients.
-    pub(crate) fn count(&self, times: u64) {
+    pub(crate) fn increment(&self, times: u64) {
         self.call(async move |node, timeout| {
             let client = async |client| {
                 for _ in (client..times).step_by(100) {

@@ -5,63 +5,65 @@ use std::time::Duration;
 use raft_grpc::LogIndex;
 use raft_testkit::Link;
 
-use crate::harness::{Cluster, Counter, PATIENCE, finish, simulate, until, world};
+use crate::harness::{Cluster, Counter, TEST_TIMEOUT, block_on, simulate, wait_until, world};
 
 /// Writes commands of `command` bytes over slow links for a while, from all nodes. Returns the
 /// number of applied commands and the number of elections.
-fn load(bytes_per_second: u32, clients: usize, command: usize, time: Duration) -> (usize, u64) {
+fn run_load(bytes_per_second: u32, clients: usize, command: usize, time: Duration) -> (usize, u64) {
     let cluster = Cluster::started(3);
-    let term = cluster.leading().status().raft.term.0;
+    let term = cluster.leader_node().status().raft.term.0;
     cluster.set_links(Link::throttled(bytes_per_second), |_, _| true);
     let write = async move |node: raft_grpc::RaftHandle<Counter>| {
         let (end, mut applied) = (raft_env::now() + time, 0);
         while raft_env::now() < end {
             applied += usize::from(
-                node.propose_within(vec![1; command].into(), PATIENCE / 2).await.is_ok(),
+                node.propose_within(vec![1; command].into(), TEST_TIMEOUT / 2).await.is_ok(),
             );
         }
         applied
     };
     let clients: Vec<_> = (0..clients).map(|it| cluster.node(1 + it % 3).spawn(write)).collect();
-    let applied = clients.into_iter().map(finish).sum();
-    (applied, cluster.leading().status().raft.term.0 - term)
+    let applied = clients.into_iter().map(block_on).sum();
+    (applied, cluster.leader_node().status().raft.term.0 - term)
 }
 
 #[test]
-fn links_that_carry_less_than_is_written_are_no_reason_to_elect() {
+fn saturated_links_cause_no_election() {
     simulate(|| {
-        let (applied, elections) = load(2_500_000, 48, 50_000, Duration::from_secs(3));
+        let (applied, elections) = run_load(2_500_000, 48, 50_000, Duration::from_secs(3));
         assert_eq!(elections, 0, "{applied} applied");
         assert!(applied > 50, "{applied}");
     });
 }
 
 #[test]
-fn a_command_that_a_link_carries_in_seconds_is_no_reason_to_elect() {
+fn large_command_on_slow_link_causes_no_election() {
     simulate(|| {
-        let (applied, elections) = load(600_000, 2, 1_000_000, Duration::from_secs(4));
+        let (applied, elections) = run_load(600_000, 2, 1_000_000, Duration::from_secs(4));
         assert_eq!(elections, 0, "{applied} applied");
         assert!(applied > 0);
     });
 }
 
 #[test]
-fn a_snapshot_takes_as_long_as_its_bytes() {
+fn snapshot_transfer_uses_full_link_bandwidth() {
     simulate(|| {
         const BYTES: u32 = 3 << 20;
         const BYTES_PER_SECOND: u32 = 1 << 20;
-        let mut cluster = Cluster::forgetful(3);
+        let mut cluster = Cluster::compacting(3);
         cluster.padding = BYTES as usize;
         let mut cluster = cluster.start_all();
         cluster.set_links(Link::throttled(BYTES_PER_SECOND), |_, _| true);
         let (leader, away) = (cluster.leader(), cluster.follower());
         cluster.kill(away);
-        cluster.node(leader).count(500);
-        until("the leader to let go of what is missed", || cluster.base(leader) > LogIndex(100));
+        cluster.node(leader).increment(500);
+        wait_until("the leader to let go of what is missed", || {
+            cluster.log_base(leader) > LogIndex(100)
+        });
         cluster.start(away);
-        until("the leader to reach it", || cluster.node(away).status().raft.leader.is_some());
+        wait_until("the leader to reach it", || cluster.node(away).status().raft.leader.is_some());
         let begin = world().now();
-        until("the snapshot", || cluster.base(away) > LogIndex(0));
+        wait_until("the snapshot", || cluster.log_base(away) > LogIndex(0));
         let (took, least) =
             (world().now() - begin, Duration::from_secs(BYTES.into()) / BYTES_PER_SECOND);
         assert!(took < least * 5 / 4, "{took:?}");

@@ -3,91 +3,94 @@
 
 use raft_grpc::{OrderError, RoleKind};
 
-use super::{join, sum, was_refused};
-use crate::harness::{Cluster, address, id, simulate, until};
+use super::{join_new_voter, read_sum, was_refused};
+use crate::harness::{Cluster, id, simulate, unused_address, wait_until};
 
 /// Node 1 lacks acknowledged writes. It restarts, and so does the machine that was node 3 once.
 #[test]
-fn replaced_node_that_returns_elects_nobody() {
+fn returning_replaced_node_cannot_form_quorum() {
     simulate(|| {
         let mut cluster = Cluster::started(3);
-        cluster.node(1).count(5);
-        cluster.until_named();
+        cluster.node(1).increment(5);
+        cluster.wait_for_cluster_id();
         cluster.kill(3);
-        cluster.leading().remove_member(id(3)).expect("a majority runs");
-        let new = join(&mut cluster, 3);
-        cluster.node(1).count(5);
-        cluster.until_named();
+        cluster.leader_node().remove_member(id(3)).expect("a majority runs");
+        let new = join_new_voter(&mut cluster, 3);
+        cluster.node(1).increment(5);
+        cluster.wait_for_cluster_id();
         cluster.kill(1);
-        assert_eq!(sum(&cluster, 2), 10);
-        cluster.node(2).count(20);
+        assert_eq!(read_sum(&cluster, 2), 10);
+        cluster.node(2).increment(20);
         cluster.kill(2);
         cluster.kill(new);
         cluster.start(1);
         cluster.start(3);
-        until("the returned machine to be refused", || {
+        wait_until("the returned machine to be refused", || {
             assert_ne!(cluster.node(1).status().raft.role, RoleKind::Leader);
             was_refused(&cluster.configs[2], &cluster.configs[0])
         });
         cluster.start(2);
-        assert_eq!(sum(&cluster, 2), 30, "all acknowledged writes");
+        assert_eq!(read_sum(&cluster, 2), 30, "all acknowledged writes");
     });
 }
 
 /// Node 2 is down while node 4 takes the place of node 3. Then node 1 dies, and node 4 restarts.
 #[test]
-fn restarted_newcomer_and_member_that_was_away_elect_a_leader() {
+fn restarted_new_member_and_lagging_member_elect_leader() {
     simulate(|| {
         let mut cluster = Cluster::started(3);
-        cluster.node(1).count(5);
-        cluster.until_named();
+        cluster.node(1).increment(5);
+        cluster.wait_for_cluster_id();
         cluster.kill(2);
-        sum(&cluster, 1);
-        join(&mut cluster, 4);
-        cluster.leading().remove_member(id(3)).expect("a majority runs");
+        read_sum(&cluster, 1);
+        join_new_voter(&mut cluster, 4);
+        cluster.leader_node().remove_member(id(3)).expect("a majority runs");
         cluster.kill(3);
-        cluster.until_named();
+        cluster.wait_for_cluster_id();
         cluster.kill(1);
         cluster.kill(4);
         cluster.start(4);
         cluster.start(2);
-        assert_eq!(sum(&cluster, 2), 5);
+        assert_eq!(read_sum(&cluster, 2), 5);
     });
 }
 
 /// Node 1 is away while node 3 is replaced. It returns together with the old machine, which announces
 /// its address later than the new one has.
 #[test]
-fn returned_machine_does_not_keep_its_successor_from_a_member_that_was_away() {
+fn returning_old_machine_does_not_hide_its_replacement() {
     simulate(|| {
-        let mut cluster =
-            Cluster::new(5).with(|it| it.advertise = Some(it.listen.to_string())).start_all();
-        cluster.node(1).count(10);
-        cluster.until_named();
+        let mut cluster = Cluster::new(5)
+            .with_config(|it| it.advertise = Some(it.listen.to_string()))
+            .start_all();
+        cluster.node(1).increment(10);
+        cluster.wait_for_cluster_id();
         [1, 3].into_iter().for_each(|number| cluster.kill(number));
-        cluster.leading().remove_member(id(3)).expect("a majority runs");
-        let new = join(&mut cluster, 3);
-        cluster.node(2).count(10);
+        cluster.leader_node().remove_member(id(3)).expect("a majority runs");
+        let new = join_new_voter(&mut cluster, 3);
+        cluster.node(2).increment(10);
         cluster.agreed_state();
         [2, 4, 5, new].into_iter().for_each(|number| cluster.kill(number));
         [1, 3].into_iter().for_each(|number| cluster.start(number));
-        until("the two to meet", || cluster.node(1).status().peers.iter().any(|it| it.connected));
+        wait_until("the two to meet", || {
+            cluster.node(1).status().peers.iter().any(|it| it.connected)
+        });
         [new, 2].into_iter().for_each(|number| cluster.start(number));
-        assert_eq!(sum(&cluster, 1), 20);
+        assert_eq!(read_sum(&cluster, 1), 20);
     });
 }
 
 #[test]
-fn add_member_says_yes_only_for_the_member() {
+fn adding_existing_member_succeeds_only_at_its_address() {
     simulate(|| {
         let mut cluster = Cluster::started(3);
-        cluster.node(1).count(1);
+        cluster.node(1).increment(1);
         let via = cluster.node(1);
-        cluster.until_named();
+        cluster.wait_for_cluster_id();
         for number in 1..=3 {
             let mut other = cluster.configs[number - 1].clone();
             let known = other.listen;
-            (other.listen, other.join) = (address(), true);
+            (other.listen, other.join) = (unused_address(), true);
             let there = other.listen.to_string();
             cluster.add(other);
             let add = |there: &str| via.add_member(id(number), there);

@@ -1,10 +1,10 @@
 //! A follower returns with fewer entries than it has acknowledged, and its disk shows no damage.
 
-use super::copy;
-use crate::harness::{Cluster, id, lines_with, simulate, until, world};
+use super::copy_disk;
+use crate::harness::{Cluster, count_lines_with, id, simulate, wait_until, world};
 
 #[test]
-fn a_follower_whose_old_directory_was_put_back_is_reported_and_filled_up() {
+fn rolled_back_follower_is_reported_and_catches_up() {
     simulate(|| {
         let mut cluster = Cluster::started(3);
         let (leader, follower) = (cluster.leader(), cluster.follower());
@@ -12,26 +12,26 @@ fn a_follower_whose_old_directory_was_put_back_is_reported_and_filled_up() {
         cluster.agreed_state();
         cluster.kill(follower);
         let old = world().machine("old");
-        copy(cluster.machine(follower), &old);
+        copy_disk(cluster.machine(follower), &old);
         cluster.start(follower);
         for _ in 0..20 {
             cluster.propose(leader, 1).expect("nothing is broken");
         }
         cluster.agreed_state();
-        until("the follower's acknowledgement", || {
+        wait_until("the follower's acknowledgement", || {
             let peers = cluster.node(leader).status().raft.peers;
             peers.iter().all(|peer| peer.match_index.0 > 20)
         });
         cluster.kill(follower);
-        copy(&old, cluster.machine(follower));
+        copy_disk(&old, cluster.machine(follower));
         cluster.start(follower);
-        until("the follower to be filled up", || {
+        wait_until("the follower to be filled up", || {
             let last = |number| cluster.node(number).status().raft.last;
             last(follower) == last(leader)
         });
         assert_eq!(cluster.leader(), leader);
         assert_eq!(cluster.agreed_state().0, 21);
         let peer = format!("{} lacks entries up to", id(follower));
-        until("a line in the log", || lines_with(&["ERROR", &peer]) == 1);
+        wait_until("a line in the log", || count_lines_with(&["ERROR", &peer]) == 1);
     });
 }

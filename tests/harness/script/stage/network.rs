@@ -4,39 +4,39 @@ use std::error::Error;
 
 use raft_core::{Envelope, Input, Message, NodeId};
 
-use super::{Outcome, STEPS_MAX, Stage, Which};
+use super::{MessageFilter, Outcome, STEPS_MAX, Stage};
 
 impl Stage {
-    pub fn deliver(&mut self, which: &Which) -> Outcome {
-        for envelope in self.take(which)? {
-            self.arrive(envelope)?;
+    pub fn deliver(&mut self, which: &MessageFilter) -> Outcome {
+        for envelope in self.take_matching(which)? {
+            self.deliver_one(envelope)?;
         }
         Ok(())
     }
 
-    pub fn lose(&mut self, which: &Which) -> Outcome {
-        for envelope in self.take(which)? {
-            self.note(format_args!("lost: {envelope}"));
+    pub fn drop_messages(&mut self, which: &MessageFilter) -> Outcome {
+        for envelope in self.take_matching(which)? {
+            self.print(format_args!("lost: {envelope}"));
         }
         Ok(())
     }
 
-    pub fn duplicate(&mut self, which: &Which) -> Outcome {
-        for at in self.matching(which)?.into_iter().rev() {
+    pub fn duplicate(&mut self, which: &MessageFilter) -> Outcome {
+        for at in self.matching_indexes(which)?.into_iter().rev() {
             self.network.insert(at + 1, self.network[at].clone());
         }
         Ok(())
     }
 
-    pub fn delay(&mut self, which: &Which) -> Outcome {
-        for envelope in self.take(which)? {
-            self.note(format_args!("delayed: {envelope}"));
+    pub fn delay(&mut self, which: &MessageFilter) -> Outcome {
+        for envelope in self.take_matching(which)? {
+            self.print(format_args!("delayed: {envelope}"));
             self.delayed.push(envelope);
         }
         Ok(())
     }
 
-    pub fn release(&mut self) {
+    pub fn release_delayed(&mut self) {
         self.network.append(&mut self.delayed);
     }
 
@@ -46,28 +46,28 @@ impl Stage {
                 return Ok(());
             }
             let envelope = self.network.remove(0);
-            self.arrive(envelope)?;
+            self.deliver_one(envelope)?;
         }
         Err("messages cause messages without end".into())
     }
 
     /// Delivers a message. It is lost if its receiver is stopped or does not exist.
-    pub fn arrive(&mut self, envelope: Envelope) -> Outcome {
+    pub fn deliver_one(&mut self, envelope: Envelope) -> Outcome {
         let cluster = self.cluster()?;
         let to = envelope.to;
         if !cluster.members.contains_key(&to) || !cluster.is_up(to) {
-            self.note(format_args!("lost: {envelope}"));
+            self.print(format_args!("lost: {envelope}"));
             return Ok(());
         }
         cluster.step(to, Input::Message(envelope));
-        self.settle(to)?;
+        self.poll_until_idle(to)?;
         Ok(())
     }
 
     /// Corrupts a byte in the chunks of snapshots among these messages.
-    pub fn garble(&mut self, which: &Which) -> Outcome {
+    pub fn corrupt_chunks(&mut self, which: &MessageFilter) -> Outcome {
         let mut chunks = 0;
-        for at in self.matching(which)? {
+        for at in self.matching_indexes(which)? {
             if let Message::SnapshotChunk { bytes: Some(bytes), .. } = &mut self.network[at].message
             {
                 let mut wrong = bytes.to_vec();
@@ -83,11 +83,11 @@ impl Stage {
         self.partition = side.into_iter().collect();
     }
 
-    pub fn cut_link(&mut self, one: NodeId, other: NodeId) {
+    pub fn block_link(&mut self, one: NodeId, other: NodeId) {
         self.cut.extend([(one, other), (other, one)]);
     }
 
-    pub fn cut_one_way(&mut self, from: NodeId, to: NodeId) {
+    pub fn block_one_way(&mut self, from: NodeId, to: NodeId) {
         self.cut.insert((from, to));
     }
 
@@ -101,20 +101,20 @@ impl Stage {
         let (from, to) = (envelope.from, envelope.to);
         let crosses = self.partition.contains(&from) != self.partition.contains(&to);
         if (crosses && !self.partition.is_empty()) || self.cut.contains(&(from, to)) {
-            self.note(format_args!("lost: {envelope}"));
+            self.print(format_args!("lost: {envelope}"));
         } else {
-            self.note(format_args!("{envelope}"));
+            self.print(format_args!("{envelope}"));
             self.network.push(envelope);
         }
     }
 
-    pub fn show_network(&mut self) {
+    pub fn print_network(&mut self) {
         let lines: Vec<String> = self.network.iter().map(ToString::to_string).collect();
-        self.note(format_args!("{}", lines.join("\n")));
+        self.print(format_args!("{}", lines.join("\n")));
     }
 
-    fn take(&mut self, which: &Which) -> Result<Vec<Envelope>, Box<dyn Error>> {
-        let chosen = self.matching(which)?;
+    fn take_matching(&mut self, which: &MessageFilter) -> Result<Vec<Envelope>, Box<dyn Error>> {
+        let chosen = self.matching_indexes(which)?;
         let taken = chosen.iter().map(|&at| self.network[at].clone()).collect();
         for at in chosen.into_iter().rev() {
             self.network.remove(at);
@@ -124,7 +124,7 @@ impl Stage {
 
     /// The places of the selected messages. If nothing matches this returns an error, because the
     /// script does not do what it says.
-    fn matching(&self, which: &Which) -> Result<Vec<usize>, Box<dyn Error>> {
+    fn matching_indexes(&self, which: &MessageFilter) -> Result<Vec<usize>, Box<dyn Error>> {
         if let Some(key) = which.keys().find(|key| !["from", "to", "skip", "n"].contains(&&***key))
         {
             return Err(format!("messages are chosen by from, to, skip, n, not by {key}").into());

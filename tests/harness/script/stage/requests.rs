@@ -10,24 +10,24 @@ impl Stage {
     pub fn propose(&mut self, id: NodeId, commands: &[String]) -> Outcome {
         let commands = commands.iter().map(|command| Bytes::copy_from_slice(command.as_bytes()));
         if let Err(refused) = self.cluster()?.propose(id, commands.collect()) {
-            self.note(format_args!("{id} refuses: {}", refused.reason));
+            self.print(format_args!("{id} refuses: {}", refused.reason));
         }
-        self.settle(id)?;
+        self.poll_until_idle(id)?;
         Ok(())
     }
 
     pub fn read(&mut self, id: NodeId, consistency: Consistency) -> Outcome {
         match self.cluster()?.read(id, consistency) {
-            Ok(read) => self.note(format_args!("{id} takes read #{}", read.0)),
+            Ok(read) => self.print(format_args!("{id} takes read #{}", read.0)),
             Err(why) => {
-                self.note(format_args!("{id} refuses to read: {}", transcript::read_refused(why)));
+                self.print(format_args!("{id} refuses to read: {}", transcript::read_refused(why)));
             }
         }
-        self.settle(id)?;
+        self.poll_until_idle(id)?;
         Ok(())
     }
 
-    pub fn change(
+    pub fn change_membership(
         &mut self,
         id: NodeId,
         target: &Membership,
@@ -36,26 +36,26 @@ impl Stage {
         let cluster = self.cluster()?;
         let target = &cluster.name(target);
         if let Err(refused) = cluster.change(id, target, expected) {
-            self.note(format_args!("{id} refuses: {refused}"));
+            self.print(format_args!("{id} refuses: {refused}"));
         }
-        self.settle(id)?;
+        self.poll_until_idle(id)?;
         Ok(())
     }
 
     pub fn transfer(&mut self, id: NodeId, to: Option<NodeId>) -> Outcome {
         if let Err(refused) = self.cluster()?.transfer(id, to) {
-            self.note(format_args!("{id} refuses: {refused}"));
+            self.print(format_args!("{id} refuses: {refused}"));
         }
-        self.settle(id)?;
+        self.poll_until_idle(id)?;
         Ok(())
     }
 
-    pub fn cut(&mut self, id: NodeId) -> Outcome {
+    pub fn take_snapshot(&mut self, id: NodeId) -> Outcome {
         match self.cluster()?.cut_snapshot(id) {
-            Some(snapshot) => self.note(format_args!("{id} cuts the snapshot {snapshot}")),
+            Some(snapshot) => self.print(format_args!("{id} cuts the snapshot {snapshot}")),
             None => return Err(format!("{id} has nothing new to cut").into()),
         }
-        self.settle(id)?;
+        self.poll_until_idle(id)?;
         Ok(())
     }
 }

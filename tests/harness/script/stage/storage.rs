@@ -8,19 +8,19 @@ use super::{Outcome, Stage};
 use raft_sim::transcript;
 
 impl Stage {
-    pub fn stall(&mut self, id: NodeId) {
+    pub fn stall_disk(&mut self, id: NodeId) {
         self.stalled.insert(id);
     }
 
     pub fn sync(&mut self, id: NodeId, skip: usize, count: Option<usize>) -> Outcome {
         for write in self.finish_writes(id, skip, count.unwrap_or(usize::MAX))? {
-            self.note(format_args!("{id} syncs {write}"));
+            self.print(format_args!("{id} syncs {write}"));
         }
-        self.settle(id)?;
+        self.poll_until_idle(id)?;
         Ok(())
     }
 
-    pub fn unstall(&mut self, id: NodeId) -> Outcome {
+    pub fn unstall_disk(&mut self, id: NodeId) -> Outcome {
         self.stalled.remove(&id);
         self.sync(id, 0, None)
     }
@@ -37,26 +37,26 @@ impl Stage {
 
     pub fn unstall_chunks(&mut self, id: NodeId) -> Outcome {
         self.stalled_chunks.remove(&id);
-        self.move_chunks(id)?;
-        self.settle(id)?;
+        self.process_chunks(id)?;
+        self.poll_until_idle(id)?;
         Ok(())
     }
 
-    pub fn slow(&mut self, id: NodeId) {
+    pub fn stall_apply(&mut self, id: NodeId) {
         self.slow.insert(id, None);
     }
 
     /// The state machine reports all entries that it got as applied.
-    pub fn apply(&mut self, id: NodeId) -> Outcome {
+    pub fn resume_apply(&mut self, id: NodeId) -> Outcome {
         let given = self.slow.remove(&id).flatten().ok_or("it was given nothing")?;
         self.cluster()?.apply(id, given);
-        self.settle(id)?;
+        self.poll_until_idle(id)?;
         Ok(())
     }
 
     /// Reads chunks of snapshots for peers and stores those that arrived, unless they are stalled.
     /// Returns true if there were any.
-    pub(super) fn move_chunks(&mut self, id: NodeId) -> Result<bool, Box<dyn Error>> {
+    pub(super) fn process_chunks(&mut self, id: NodeId) -> Result<bool, Box<dyn Error>> {
         if self.stalled_chunks.contains(&id) {
             return Ok(false);
         }
@@ -72,12 +72,12 @@ impl Stage {
             let held = arriving.map_or(0, |(_, bytes)| bytes.len());
             match incoming {
                 Incoming::Begin(snapshot) => {
-                    self.note(format_args!("{id} holds {held} bytes of {}", snapshot.id()));
+                    self.print(format_args!("{id} holds {held} bytes of {}", snapshot.id()));
                 }
                 Incoming::Chunk { snapshot, .. } => {
-                    self.note(format_args!("{id} holds {held} bytes of {snapshot}"));
+                    self.print(format_args!("{id} holds {held} bytes of {snapshot}"));
                 }
-                Incoming::Abandon(snapshot) => self.note(format_args!("{id} abandons {snapshot}")),
+                Incoming::Abandon(snapshot) => self.print(format_args!("{id} abandons {snapshot}")),
             }
         }
         Ok(moved)

@@ -19,20 +19,20 @@ use crate::real::cluster::free_addresses;
 
 /// The fate of the packets of a link.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Wire {
+pub(super) enum LinkState {
     Sound,
     Cut,
     /// A connection is blocked from its first large packet on, as by a wrong MTU.
     Narrow,
 }
 
-pub(super) struct Lab {
+pub(super) struct ProxiedCluster {
     pub(super) nodes: BTreeMap<u64, Node>,
     pub(super) settings: BTreeMap<u64, NodeSettings>,
-    wires: BTreeMap<(u64, u64), watch::Sender<Wire>>,
+    wires: BTreeMap<(u64, u64), watch::Sender<LinkState>>,
 }
 
-impl Lab {
+impl ProxiedCluster {
     /// Starts a cluster of this size, and waits until `status` finds it healthy.
     pub(super) async fn start(keep: &Path, size: u64) -> Result<Self> {
         let free = free_addresses(2 * usize::try_from(size)?)?;
@@ -44,7 +44,7 @@ impl Lab {
             for (&to, other) in addresses.iter().filter(|(to, _)| **to != from) {
                 let listener = TcpListener::bind("127.0.0.1:0").await?;
                 peers.insert(id(to)?, listener.local_addr()?.to_string());
-                let (wire, state) = watch::channel(Wire::Sound);
+                let (wire, state) = watch::channel(LinkState::Sound);
                 tokio::spawn(proxy(listener, other[0], state));
                 wires.insert((from, to), wire);
             }
@@ -56,18 +56,18 @@ impl Lab {
         for number in 1..=size {
             lab.restart(number).await?;
         }
-        lab.succeed(&["status", "--wait", "30s"]).await?;
+        lab.run_ok(&["status", "--wait", "30s"]).await?;
         Ok(lab)
     }
 
     /// Runs a command at all nodes, and returns its output.
-    pub(super) async fn succeed(&self, words: &[&str]) -> Result<String> {
+    pub(super) async fn run_ok(&self, words: &[&str]) -> Result<String> {
         let all: Vec<_> = self.nodes.values().map(Node::http_address).collect();
         let (succeeds, said) = run(words, &all).await?;
         if succeeds { Ok(said) } else { Err(format!("{words:?}: {said}").into()) }
     }
 
-    pub(super) fn at(&self, number: u64) -> SocketAddr {
+    pub(super) fn address_of(&self, number: u64) -> SocketAddr {
         self.settings[&number].http
     }
 
@@ -76,7 +76,7 @@ impl Lab {
     }
 
     /// The leader of three nodes, then its followers.
-    pub(super) fn roles(&self) -> Result<[u64; 3]> {
+    pub(super) fn leader_and_followers(&self) -> Result<[u64; 3]> {
         let leader = self.nodes.values().find_map(|node| node.raft().leader());
         let leader = leader.ok_or("no leader")?.get();
         Ok([leader, leader % 3 + 1, (leader + 1) % 3 + 1])
@@ -91,13 +91,13 @@ impl Lab {
         Ok(())
     }
 
-    pub(super) fn set(&self, from: u64, to: u64, wire: Wire) {
+    pub(super) fn set_link(&self, from: u64, to: u64, wire: LinkState) {
         self.wires[&(from, to)].send_replace(wire);
     }
 
     /// Sends a write that needs large packets, and does not wait for its answer.
-    pub(super) fn write_much(&self, number: u64) {
-        let at = self.at(number);
+    pub(super) fn spawn_large_write(&self, number: u64) {
+        let at = self.address_of(number);
         let score = |number| json!({ "player": format!("{number:050}"), "score": 1 });
         let body = json!({ "scores": (0..100).map(score).collect::<Value>() });
         tokio::spawn(async move {
@@ -106,7 +106,7 @@ impl Lab {
         });
     }
 
-    pub(super) async fn end(self) -> Result<()> {
+    pub(super) async fn shut_down(self) -> Result<()> {
         for node in self.nodes.values() {
             node.raft().shutdown().await;
         }
@@ -114,7 +114,7 @@ impl Lab {
     }
 }
 
-async fn proxy(listener: TcpListener, target: SocketAddr, wire: watch::Receiver<Wire>) {
+async fn proxy(listener: TcpListener, target: SocketAddr, wire: watch::Receiver<LinkState>) {
     while let Ok((mut from, _)) = listener.accept().await {
         let (wire, mut cut) = (wire.clone(), wire.clone());
         tokio::spawn(async move {
@@ -124,7 +124,7 @@ async fn proxy(listener: TcpListener, target: SocketAddr, wire: watch::Receiver<
             let forward = async {
                 let mut packet = vec![0; 1 << 16];
                 while let Ok(length @ 1..) = requests.read(&mut packet).await {
-                    if length > 4000 && *wire.borrow() == Wire::Narrow {
+                    if length > 4000 && *wire.borrow() == LinkState::Narrow {
                         std::future::pending::<()>().await;
                     }
                     let _ = forth.write_all(&packet[..length]).await;
@@ -132,7 +132,7 @@ async fn proxy(listener: TcpListener, target: SocketAddr, wire: watch::Receiver<
             };
             tokio::select! {
                 biased;
-                _ = cut.wait_for(|wire| *wire == Wire::Cut) => {}
+                _ = cut.wait_for(|wire| *wire == LinkState::Cut) => {}
                 () = forward => {}
                 _ = tokio::io::copy(&mut replies, &mut back) => {}
             }
@@ -141,7 +141,7 @@ async fn proxy(listener: TcpListener, target: SocketAddr, wire: watch::Receiver<
 }
 
 /// The address of a server that gives this answer to every request.
-pub(super) async fn pretend(answer: &Value) -> Result<SocketAddr> {
+pub(super) async fn start_stub_server(answer: &Value) -> Result<SocketAddr> {
     let (listener, body) = (TcpListener::bind("127.0.0.1:0").await?, answer.to_string());
     let address = listener.local_addr()?;
     let answer = format!("HTTP/1.1 200 OK\r\ncontent-length: {}\r\n\r\n{body}", body.len());

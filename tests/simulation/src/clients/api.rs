@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use super::connection::{Connection, Failure};
 use super::model::{Action, Answer, BOUND, OPERATORS, Operation, Rules, Season};
-use super::{BoardId, History, Seen};
+use super::{BoardId, History, Observation};
 
 /// The codes of refusals that depend on the replicated state.
 const REFUSALS: [&str; 9] = [
@@ -39,7 +39,7 @@ pub(super) struct Call {
 pub(super) enum Attempt {
     /// `is_final`: the answer holds for every request with the same key.
     Answered {
-        seen: Seen,
+        seen: Observation,
         is_final: bool,
     },
     NotApplied {
@@ -68,7 +68,8 @@ impl History {
         timeout: Option<Duration>,
         patience: Duration,
     ) -> Attempt {
-        let request = request(call, &self.name(call.board), &self.prefix, connection, timeout);
+        let request =
+            build_request(call, &self.board_name(call.board), &self.prefix, connection, timeout);
         let result = connection.send(request, patience).await;
         let log = |text: &dyn std::fmt::Display| {
             tracing::info!(target: "client", "#{number} {}: {text}", connection.endpoint);
@@ -94,10 +95,14 @@ impl History {
             return Attempt::NotApplied { may_retry: true };
         }
         let body: Value = serde_json::from_slice(response.body()).unwrap_or_default();
-        let attempt = interpret(&call.operation.action, &response, &body).unwrap_or_else(|| {
-            self.violated(number, &format!("unexpected answer {} {body}", response.status()));
-            Attempt::Unknown { key: None }
-        });
+        let attempt =
+            classify_response(&call.operation.action, &response, &body).unwrap_or_else(|| {
+                self.record_violation(
+                    number,
+                    &format!("unexpected answer {} {body}", response.status()),
+                );
+                Attempt::Unknown { key: None }
+            });
         match &attempt {
             Attempt::Answered { seen, .. } => log(seen),
             _ => log(&format_args!("{} {}", body["code"], body["outcome"])),
@@ -106,7 +111,7 @@ impl History {
     }
 }
 
-fn request(
+fn build_request(
     call: &Call,
     board: &str,
     prefix: &str,
@@ -188,14 +193,14 @@ fn route(call: &Call, name: &str, prefix: &str) -> (&'static str, String, Value)
 }
 
 /// `None` for a response that a correct request must never get.
-fn interpret(action: &Action, response: &Response<Bytes>, body: &Value) -> Option<Attempt> {
+fn classify_response(action: &Action, response: &Response<Bytes>, body: &Value) -> Option<Attempt> {
     let header = |name| Some(response.headers().get(name)?.to_str().ok()?.to_owned());
     let (status, may_retry) = (response.status(), body["retry"] != "never");
     let (answer, is_final) = if status.is_success() {
-        (answer(action, body)?, true)
+        (parse_answer(action, body)?, true)
     } else if body["outcome"] == "unknown" {
         return Some(Attempt::Unknown { key: header("idempotency-key") });
-    } else if let Some(refusal) = refusal(body) {
+    } else if let Some(refusal) = parse_refusal(body) {
         (refusal, header("idempotency-recorded").is_some_and(|it| it == "true"))
     } else {
         let is_expected =
@@ -203,14 +208,14 @@ fn interpret(action: &Action, response: &Response<Bytes>, body: &Value) -> Optio
         return is_expected.then_some(Attempt::NotApplied { may_retry });
     };
     let index = Some(header("raft-index")?.parse().ok()?);
-    Some(Attempt::Answered { seen: Seen { answer, index, tag: header("etag") }, is_final })
+    Some(Attempt::Answered { seen: Observation { answer, index, tag: header("etag") }, is_final })
 }
 
-fn refusal(problem: &Value) -> Option<Answer> {
+fn parse_refusal(problem: &Value) -> Option<Answer> {
     REFUSALS.into_iter().find(|code| problem["code"] == *code).map(Answer::Refused)
 }
 
-fn answer(action: &Action, body: &Value) -> Option<Answer> {
+fn parse_answer(action: &Action, body: &Value) -> Option<Answer> {
     let size = |value: &Value| usize::try_from(value.as_u64()?).ok();
     let number = |name: &Value| name.as_str()?.rsplit_once('-')?.1.parse::<u8>().ok();
     let place = |row: &Value| {
@@ -224,7 +229,7 @@ fn answer(action: &Action, body: &Value) -> Option<Answer> {
         Action::Submit(..) | Action::Correct(..) | Action::ReadPlayer(..) => place(body)?,
         Action::Batch(_) => {
             let rows = body["results"].as_array()?.iter();
-            let rows = rows.map(|row| place(row).or_else(|| refusal(&row["error"])));
+            let rows = rows.map(|row| place(row).or_else(|| parse_refusal(&row["error"])));
             Answer::Each(rows.collect::<Option<_>>()?)
         }
         Action::Create(_) | Action::Put(_) if body["created"] == true => Answer::Created,

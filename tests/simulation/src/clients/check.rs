@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::model::{Action, Answer, Board, Rules};
 use super::search::{Event, Verdict, search};
-use super::{BoardId, History, Outcome, Record, Seen};
+use super::{BoardId, History, Observation, Outcome, Record};
 
 /// The number of operations that an error shows on each side of the offending one.
 const CONTEXT: usize = 10;
@@ -58,13 +58,13 @@ impl History {
                     Verdict::Undecided => undecided += 1,
                     Verdict::Illegal(number, state) => {
                         let why = format!("does not fit in {order:?} order, after {state:?}");
-                        return Err(self.explain(records, number, &why));
+                        return Err(self.describe_violation(records, number, &why));
                     }
                 }
             }
         }
         let checked = check_probes(records).and_then(|()| check_indexes(records));
-        checked.map_err(|(number, why)| self.explain(records, number, &why))?;
+        checked.map_err(|(number, why)| self.describe_violation(records, number, &why))?;
         drop(shared);
         self.shared.borrow_mut().counts.insert("undecided", undecided);
         if undecided > 0 {
@@ -74,7 +74,7 @@ impl History {
     }
 
     /// Lists the operations of the board around one, and the earlier writes that are still unknown.
-    fn explain(&self, records: &[Record], number: usize, why: &str) -> String {
+    fn describe_violation(&self, records: &[Record], number: usize, why: &str) -> String {
         let board = records[number].board;
         let mut own: Vec<_> = records.iter().enumerate().filter(|it| it.1.board == board).collect();
         own.retain(|(_, it)| {
@@ -82,7 +82,7 @@ impl History {
         });
         own.sort_by_key(|(_, record)| record.call);
         let middle = own.iter().position(|it| it.0 == number).unwrap_or(0);
-        let mut lines = vec![format!("board {}: #{number} {why}", self.name(board))];
+        let mut lines = vec![format!("board {}: #{number} {why}", self.board_name(board))];
         for (at, (other, record)) in own.iter().enumerate().take(middle + CONTEXT) {
             let is_open = matches!(record.outcome, Outcome::Unknown) && board != BoardId::Probe;
             if is_open || at + CONTEXT >= middle {
@@ -93,7 +93,9 @@ impl History {
     }
 }
 
-fn answers(records: &[Record]) -> impl Iterator<Item = (usize, &Record, u64, &Seen)> {
+fn answered_records(
+    records: &[Record],
+) -> impl Iterator<Item = (usize, &Record, u64, &Observation)> {
     records.iter().enumerate().filter_map(|(number, record)| match &record.outcome {
         Outcome::Answered(at, seen) => Some((number, record, *at, seen)),
         _ => None,
@@ -105,7 +107,7 @@ fn answers(records: &[Record]) -> impl Iterator<Item = (usize, &Record, u64, &Se
 fn check_indexes(records: &[Record]) -> Result<(), (usize, String)> {
     let (mut writes, mut by_index, mut by_tag) =
         (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
-    for (number, record, _, seen) in answers(records) {
+    for (number, record, _, seen) in answered_records(records) {
         let Some(index) = seen.index else { continue };
         let Record { board, operation, floor, .. } = record;
         if record.is_linearizable && index < floor + u64::from(!operation.is_read()) {
@@ -143,7 +145,9 @@ fn check_probes(records: &[Record]) -> Result<(), (usize, String)> {
         }
     }
     acknowledgements.sort_unstable();
-    for (number, record, at, seen) in answers(records).filter(|it| it.1.board == BoardId::Probe) {
+    for (number, record, at, seen) in
+        answered_records(records).filter(|it| it.1.board == BoardId::Probe)
+    {
         let total = match seen.answer {
             Answer::Created if record.call < created => continue,
             Answer::Done => continue,

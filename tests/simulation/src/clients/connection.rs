@@ -23,22 +23,22 @@ pub(super) enum Failure {
 
 pub(super) struct Connection {
     pub(super) endpoint: String,
-    open: Option<Open>,
+    open: Option<OpenConnection>,
 }
 
-struct Open {
+struct OpenConnection {
     sender: SendRequest<Full<Bytes>>,
     task: AbortHandle,
 }
 
-impl Drop for Open {
+impl Drop for OpenConnection {
     fn drop(&mut self) {
         self.task.abort();
     }
 }
 
 impl Connection {
-    pub(super) fn to(endpoint: &str) -> Self {
+    pub(super) fn for_endpoint(endpoint: &str) -> Self {
         Self { endpoint: endpoint.to_owned(), open: None }
     }
 
@@ -70,7 +70,7 @@ impl Connection {
     }
 }
 
-async fn connect(endpoint: &str) -> io::Result<Open> {
+async fn connect(endpoint: &str) -> io::Result<OpenConnection> {
     let stream: Stream = if let Some(network) = net::network() {
         if let Ok(address) = endpoint.parse() {
             network.connect(address).await?
@@ -87,5 +87,5 @@ async fn connect(endpoint: &str) -> io::Result<Open> {
     };
     let (sender, driver) =
         http1::handshake(TokioIo::new(stream)).await.map_err(io::Error::other)?;
-    Ok(Open { sender, task: tokio::spawn(driver).abort_handle() })
+    Ok(OpenConnection { sender, task: tokio::spawn(driver).abort_handle() })
 }

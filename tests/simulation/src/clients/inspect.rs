@@ -9,7 +9,7 @@ use tokio::time::Instant;
 use super::api::{Attempt, Call};
 use super::connection::Connection;
 use super::model::{Action, Answer, Rules, SEASONS};
-use super::{BoardId, History, Outcome, Seen};
+use super::{BoardId, History, Observation, Outcome};
 
 const READ_TIMEOUT: Duration = Duration::from_secs(10);
 /// More than an Ethernet frame holds.
@@ -21,7 +21,7 @@ impl History {
     /// ticks.
     ///
     /// # Errors
-    /// If a read gets no answer. Only [`History::check`] judges the answers.
+    /// If a read gets no answer. Only [`History::check_against_replay`] judges the answers.
     pub async fn read_all(&self, endpoint: &str, during: Option<(u64, u64)>) -> Result<(), String> {
         let mut reads = vec![(BoardId::Probe, Action::ReadPlayer(None, 0))];
         for &board in self.boards {
@@ -31,12 +31,12 @@ impl History {
                 reads.extend((0..SEASONS).map(|season| (board, Action::ReadTop(Some(season)))));
             }
         }
-        let mut connection = Connection::to(endpoint);
+        let mut connection = Connection::for_endpoint(endpoint);
         for (board, action) in reads {
             let mut call = self.new_call(board, action.into());
             // The restored cluster has another id.
             call.headers.retain(|_| during.is_none());
-            let number = self.call(board, &call.operation, true);
+            let number = self.record_call(board, &call.operation, true);
             let attempt = self.attempt(&mut connection, (number, &call), None, READ_TIMEOUT).await;
             let Attempt::Answered { seen, .. } = attempt else {
                 return Err(format!("{endpoint} did not answer the read #{number}"));
@@ -44,9 +44,10 @@ impl History {
             if let Some((from, to)) = during {
                 let record = &mut self.shared.borrow_mut().records[number];
                 record.call = from;
-                record.outcome = Outcome::Answered(to, Seen { index: None, tag: None, ..seen });
+                record.outcome =
+                    Outcome::Answered(to, Observation { index: None, tag: None, ..seen });
             } else {
-                self.answered(number, seen);
+                self.record_answer(number, seen);
             }
         }
         Ok(())
@@ -57,7 +58,7 @@ impl History {
     /// # Errors
     /// If a read fails.
     pub async fn dump(&self, endpoint: &str) -> Result<String, String> {
-        let (mut connection, mut lines) = (Connection::to(endpoint), Vec::new());
+        let (mut connection, mut lines) = (Connection::for_endpoint(endpoint), Vec::new());
         let mut get = async |path: &str, list: &str| {
             let request =
                 Request::get(path).header("host", endpoint).header("consistency", "stale");
@@ -98,18 +99,18 @@ impl History {
     }
 
     async fn probe_with(&self, endpoint: &str, timeout: Duration, padding: usize) -> bool {
-        let (mut connection, start) = (Connection::to(endpoint), Instant::now());
+        let (mut connection, start) = (Connection::for_endpoint(endpoint), Instant::now());
         let mut write = async |action: Action| {
             let call = Call { padding, ..self.new_call(BoardId::Probe, action.into()) };
-            let number = self.call(call.board, &call.operation, true);
+            let number = self.record_call(call.board, &call.operation, true);
             let left = timeout.saturating_sub(start.elapsed());
             match self.attempt(&mut connection, (number, &call), Some(left), left).await {
                 Attempt::Answered { seen, .. } => {
                     let is_acknowledged = !matches!(seen.answer, Answer::Refused(_));
-                    self.answered(number, seen);
+                    self.record_answer(number, seen);
                     return is_acknowledged;
                 }
-                Attempt::NotApplied { .. } => self.not_applied(number),
+                Attempt::NotApplied { .. } => self.record_not_applied(number),
                 Attempt::Unknown { .. } => {}
             }
             false

@@ -37,7 +37,7 @@ impl Rules {
         }
     }
 
-    fn allow(self, score: i64) -> bool {
+    fn allows_score(self, score: i64) -> bool {
         !self.bounded || score.abs() <= BOUND
     }
 }
@@ -198,16 +198,16 @@ impl Board {
             Action::Create(_) => return Err("board_exists"),
             Action::Put(rules) => self.replace_rules(rules)?,
             Action::Delete => unreachable!("it replaces the whole state"),
-            Action::StartSeason(season) => self.start(season)?,
+            Action::StartSeason(season) => self.start_season(season)?,
             Action::Correct(season, player, score) => {
                 let (rules, ranking) = (self.rules, self.ranking(season)?);
-                if !rules.allow(score) {
+                if !rules.allows_score(score) {
                     return Err("score_out_of_bounds");
                 }
-                put(ranking, rules, player, score)
+                set_score(ranking, rules, player, score)
             }
             Action::Remove(None, player) | Action::RemoveEverywhere(player) => {
-                self.has(player).then_some(()).ok_or("unknown_player")?;
+                self.has_player(player).then_some(()).ok_or("unknown_player")?;
                 self.rankings.values_mut().for_each(|rows| rows.retain(|row| row.0 != player));
                 Answer::Done
             }
@@ -217,8 +217,8 @@ impl Board {
                 Answer::Done
             }
             Action::Rename(from, to) => {
-                self.has(from).then_some(()).ok_or("unknown_player")?;
-                if from != to && self.has(to) {
+                self.has_player(from).then_some(()).ok_or("unknown_player")?;
+                if from != to && self.has_player(to) {
                     return Err("player_exists");
                 }
                 let rows = self.rankings.values_mut().flatten();
@@ -245,7 +245,7 @@ impl Board {
         self.rankings.get_mut(&season).ok_or("unknown_season")
     }
 
-    fn has(&self, player: Player) -> bool {
+    fn has_player(&self, player: Player) -> bool {
         self.rankings.values().any(|ranking| position(ranking, player).is_some())
     }
 
@@ -261,13 +261,13 @@ impl Board {
             let ranking = &self.rankings[&open];
             let previous = position(ranking, player).map(|at| ranking[at].1);
             let next = rules.combine(previous, score);
-            scores.push((open, next, previous == Some(next) || rules.allow(next)));
+            scores.push((open, next, previous == Some(next) || rules.allows_score(next)));
         }
         let told = scores.iter().position(|it| it.0 == season).ok_or("season_over")?;
         scores.iter().all(|it| it.2).then_some(()).ok_or("score_out_of_bounds")?;
         let mut answers = Vec::new();
         for (open, next, _) in scores {
-            answers.push(put(self.ranking(open)?, rules, player, next));
+            answers.push(set_score(self.ranking(open)?, rules, player, next));
         }
         Ok(answers.swap_remove(told))
     }
@@ -278,11 +278,11 @@ impl Board {
             *self = Self::new(rules);
         }
         self.rules = rules;
-        self.start(None)
+        self.start_season(None)
     }
 
     /// Ends the open season, which stays only if it has players, and starts another one.
-    fn start(&mut self, season: Option<Season>) -> Result<Answer, &'static str> {
+    fn start_season(&mut self, season: Option<Season>) -> Result<Answer, &'static str> {
         if season != self.open {
             if season.is_some() && self.rankings.contains_key(&season) {
                 return Err("season_over");
@@ -302,7 +302,7 @@ fn position(ranking: &Ranking, player: Player) -> Option<usize> {
 }
 
 /// Sets a score. The sort is stable: of equal scores, the one that was reached first is ahead.
-fn put(ranking: &mut Ranking, rules: Rules, player: Player, score: i64) -> Answer {
+fn set_score(ranking: &mut Ranking, rules: Rules, player: Player, score: i64) -> Answer {
     let previous = position(ranking, player).map(|at| ranking[at].1);
     if previous != Some(score) {
         ranking.retain(|row| row.0 != player);

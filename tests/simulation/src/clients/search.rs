@@ -33,7 +33,7 @@ pub(super) enum Verdict {
 
 /// A prefix of an order. Answered operations are numbered by their returns.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
-struct Point {
+struct SearchNode {
     /// All answered operations before this one are placed.
     first: usize,
     /// The later ones that are placed too, ascending.
@@ -41,8 +41,8 @@ struct Point {
     state: State,
 }
 
-impl Point {
-    fn after(&self, placed: usize, state: State) -> Self {
+impl SearchNode {
+    fn successor(&self, placed: usize, state: State) -> Self {
         let (mut first, mut ahead) = (self.first, self.ahead.clone());
         ahead.insert(ahead.partition_point(|&other| other < placed), placed);
         while ahead.first() == Some(&first) {
@@ -56,12 +56,12 @@ impl Point {
 /// The points to explore, each with the set of pending operations that it has used.
 #[derive(Default)]
 struct Frontier {
-    queue: BinaryHeap<(i64, u128, Rc<Point>)>,
-    seen: BTreeMap<Rc<Point>, Vec<u128>>,
+    queue: BinaryHeap<(i64, u128, Rc<SearchNode>)>,
+    seen: BTreeMap<Rc<SearchNode>, Vec<u128>>,
 }
 
 impl Frontier {
-    fn push(&mut self, point: Point, used: u128) {
+    fn push(&mut self, point: SearchNode, used: u128) {
         let point = Rc::new(point);
         let before = self.seen.entry(Rc::clone(&point)).or_default();
         // A pending operation need not happen, so having used fewer is at least as good.
@@ -85,9 +85,9 @@ pub(super) fn search(initial: State, events: &[Event<'_>]) -> Verdict {
         earliest_call[at - 1] = earliest_call[at - 1].min(earliest_call[at]);
     }
     let mut budget = STEPS_MAX + STEPS_PER_OPERATION * events.len();
-    let mut furthest = Rc::new(Point { first: 0, ahead: Vec::new(), state: initial });
+    let mut furthest = Rc::new(SearchNode { first: 0, ahead: Vec::new(), state: initial });
     let mut frontier = Frontier::default();
-    frontier.push(Point::clone(&furthest), 0);
+    frontier.push(SearchNode::clone(&furthest), 0);
     'points: while let Some((_, used, point)) = frontier.queue.pop() {
         let Some(&(_, (limit, _))) = answered.get(point.first) else {
             return Verdict::Linearizable;
@@ -111,10 +111,10 @@ pub(super) fn search(initial: State, events: &[Event<'_>]) -> Verdict {
             {
                 // An operation without effect that fits now can stand here in any legal order.
                 if event.operation.is_read() || matches!(answer, Answer::Refused(_)) {
-                    frontier.push(point.after(at, state), used);
+                    frontier.push(point.successor(at, state), used);
                     continue 'points;
                 }
-                next.push(point.after(at, state));
+                next.push(point.successor(at, state));
             }
         }
         next.into_iter().for_each(|point| frontier.push(point, used));
@@ -124,7 +124,7 @@ pub(super) fn search(initial: State, events: &[Event<'_>]) -> Verdict {
                 && let Some(state) = step(event)
             {
                 let ahead = point.ahead.clone();
-                frontier.push(Point { first: point.first, ahead, state }, used | 1 << bit);
+                frontier.push(SearchNode { first: point.first, ahead, state }, used | 1 << bit);
             }
         }
     }

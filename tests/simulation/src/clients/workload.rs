@@ -11,10 +11,10 @@ use tokio::time::sleep;
 use super::api::{Attempt, Call};
 use super::connection::Connection;
 use super::model::{Action, Answer, OPERATORS, Operation, Ranking, Rules, SEASONS};
-use super::{BoardId, History, Outcome, Record, Seen};
+use super::{BoardId, History, Observation, Outcome, Record};
 
 const PLAYERS: u8 = 5;
-/// The highest weight of each arm of [`actions`].
+/// The highest weight of each arm of [`random_actions`].
 const WEIGHTS: [usize; 16] = [12, 12, 5, 2, 1, 1, 2, 1, 3, 3, 2, 1, 3, 12, 5, 3];
 /// A board with this many writes of unknown outcome gets none without a key: each slows the search.
 const UNKNOWN_MAX: usize = 3;
@@ -40,7 +40,7 @@ pub async fn run_client(
         let weight = if rng.u8(..3) == 0 { 0 } else { rng.usize(1..=weight) };
         kinds.extend(std::iter::repeat_n(kind, weight));
     }
-    let (connection, tags, replays) = (Connection::to(""), BTreeMap::new(), Vec::new());
+    let (connection, tags, replays) = (Connection::for_endpoint(""), BTreeMap::new(), Vec::new());
     let mut client = Client { history, rng, endpoints, stop, connection, index: 0, tags, replays };
     while !client.stop.get() {
         let kind = kinds[client.rng.usize(..kinds.len())];
@@ -50,7 +50,7 @@ pub async fn run_client(
 }
 
 /// A few operations of one kind. Those for the board `default` use the legacy routes.
-pub(super) fn actions(rng: &mut Rng, kind: usize, is_legacy: bool) -> Vec<Action> {
+pub(super) fn random_actions(rng: &mut Rng, kind: usize, is_legacy: bool) -> Vec<Action> {
     let row = |rng: &mut Rng| (rng.u8(..PLAYERS), rng.i64(-9..=20));
     let batch =
         |rng: &mut Rng, sizes| Action::Batch((0..rng.usize(sizes)).map(|_| row(rng)).collect());
@@ -89,7 +89,7 @@ struct Client {
     /// The highest index that this client has seen.
     index: u64,
     tags: BTreeMap<BoardId, (String, Ranking)>,
-    replays: Vec<(usize, Call, Seen)>,
+    replays: Vec<(usize, Call, Observation)>,
 }
 
 impl Client {
@@ -98,7 +98,7 @@ impl Client {
             return self.replay().await;
         }
         let board = self.history.boards[self.rng.usize(..self.history.boards.len())];
-        for action in actions(&mut self.rng, kind, board == BoardId::Default) {
+        for action in random_actions(&mut self.rng, kind, board == BoardId::Default) {
             if self.stop.get() {
                 return;
             }
@@ -117,7 +117,7 @@ impl Client {
                 operation.if_match = self.tags.get(&board).cloned();
             }
             if self.write(board, operation).await == Some(Answer::Refused("unknown_board")) {
-                let create = actions(&mut self.rng, 7, false).remove(0);
+                let create = random_actions(&mut self.rng, 7, false).remove(0);
                 self.write(board, create.into()).await;
             }
         }
@@ -134,7 +134,7 @@ impl Client {
             let suffix = if self.rng.u8(..4) == 0 { ";seen" } else { "" };
             call.headers.push(("raft-min-index", format!("{least}{suffix}")));
         }
-        let number = self.history.call(board, &call.operation, level == "linearizable");
+        let number = self.history.record_call(board, &call.operation, level == "linearizable");
         let Attempt::Answered { seen, .. } = self.attempt(number, &call).await else {
             return self.back_off().await;
         };
@@ -144,10 +144,12 @@ impl Client {
             self.tags.insert(board, (tag.clone(), ranking.clone()));
         }
         let is_too_old = seen.index < Some(least);
-        self.history.answered(number, seen);
+        self.history.record_answer(number, seen);
         if is_too_old {
-            self.history
-                .violated(number, &format!("a {level} read ignored Raft-Min-Index {least}"));
+            self.history.record_violation(
+                number,
+                &format!("a {level} read ignored Raft-Min-Index {least}"),
+            );
         }
     }
 
@@ -163,25 +165,25 @@ impl Client {
             call.key = None;
             self.history.count("without_key");
         }
-        let mut number = self.history.call(board, &call.operation, true);
+        let mut number = self.history.record_call(board, &call.operation, true);
         let (mut is_in_doubt, mut futile) = (false, 0);
         while futile < FUTILE_ATTEMPTS_MAX {
             match self.attempt(number, &call).await {
                 Attempt::Answered { seen, is_final } if is_final || !is_in_doubt => {
-                    self.history.answered(number, seen.clone());
+                    self.history.record_answer(number, seen.clone());
                     if is_final && call.key.is_some() {
                         self.keep_for_replay(number, call, seen.clone());
                     }
                     return Some(seen.answer);
                 }
                 Attempt::NotApplied { may_retry } if !is_in_doubt => {
-                    self.history.not_applied(number);
+                    self.history.record_not_applied(number);
                     self.back_off().await;
-                    // Only a write that is not sent again shows whether `not_applied` is final.
+                    // Only a write that is not sent again shows whether `record_not_applied` is final.
                     if !may_retry || self.stop.get() || self.rng.bool() {
                         return None;
                     }
-                    number = self.history.call(board, &call.operation, true);
+                    number = self.history.record_call(board, &call.operation, true);
                     continue;
                 }
                 Attempt::Unknown { key } => {
@@ -206,7 +208,7 @@ impl Client {
     }
 
     /// Replaces a random one, so that some keys outlive snapshots and restarts.
-    fn keep_for_replay(&mut self, number: usize, call: Call, seen: Seen) {
+    fn keep_for_replay(&mut self, number: usize, call: Call, seen: Observation) {
         if self.replays.len() == REPLAYS_MAX {
             self.replays.swap_remove(self.rng.usize(..REPLAYS_MAX));
         }
@@ -220,7 +222,7 @@ impl Client {
         if let Attempt::Answered { seen, .. } = self.attempt(number, &call).await {
             self.history.count("replayed");
             if seen != first {
-                self.history.violated(number, &format!("the same key then got {seen}"));
+                self.history.record_violation(number, &format!("the same key then got {seen}"));
             }
         }
     }
@@ -231,7 +233,7 @@ impl Client {
             let Some(endpoint) = self.rng.choice(&endpoints) else {
                 return Attempt::NotApplied { may_retry: true };
             };
-            self.connection = Connection::to(endpoint);
+            self.connection = Connection::for_endpoint(endpoint);
         }
         let timeouts = [None, Some(5), Some(100), Some(500), Some(1000), Some(1000), Some(3000)];
         let timeout = timeouts[self.rng.usize(..timeouts.len())].map(Duration::from_millis);
@@ -244,7 +246,7 @@ impl Client {
         let attempt = sent.await;
         match &attempt {
             Attempt::Answered { seen, .. } => self.index = self.index.max(seen.index.unwrap_or(0)),
-            _ if self.rng.u8(..4) > 0 => self.connection = Connection::to(""),
+            _ if self.rng.u8(..4) > 0 => self.connection = Connection::for_endpoint(""),
             _ => {}
         }
         attempt

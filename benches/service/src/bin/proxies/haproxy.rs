@@ -9,7 +9,7 @@ use std::process::Command;
 use crate::load::Failure;
 
 /// Checks that HAProxy is installed. The error says how to install it.
-pub fn is_there(program: &Path) -> Result<(), Failure> {
+pub fn check_installed(program: &Path) -> Result<(), Failure> {
     let asked = Command::new(program).arg("-v").output();
     asked.map(drop).map_err(|error| {
         let program = program.display();

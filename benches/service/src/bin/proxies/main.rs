@@ -50,18 +50,18 @@ const IN_TURN: usize = 2;
 const HAPROXY: usize = 3;
 
 /// Reads are local and short. Writes are the same as in `benches/service`.
-struct Visitor(Connection);
+struct BenchClient(Connection);
 
-impl Client for Visitor {
-    async fn ask(&mut self, work: Work, name: &str) -> Result<(), Failure> {
+impl Client for BenchClient {
+    async fn run_load(&mut self, work: Work, name: &str) -> Result<(), Failure> {
         match work {
-            Work::Write | Work::Batch => self.0.ask(work, name).await,
+            Work::Write | Work::Batch => self.0.run_load(work, name).await,
             Work::Read => self.0.get("/top_n_scores?consistency=stale").await.map(drop),
         }
     }
 }
 
-struct Place {
+struct Testbed {
     nodes: Vec<SocketAddr>,
     leader: SocketAddr,
     /// The addresses by way. The first one is not used.
@@ -69,9 +69,9 @@ struct Place {
     servers: Vec<Servers>,
 }
 
-impl Place {
+impl Testbed {
     async fn start(options: &Options, dir: &std::path::Path) -> Result<Self, Failure> {
-        haproxy::is_there(&options.haproxy)?;
+        haproxy::check_installed(&options.haproxy)?;
         let (servers, doors) = ours::start(&options.leaderboard, dir).await?;
         let leader = doors.nodes[leader(doors.nodes[0]).await? - 1];
         let addresses = free_addresses(2)?;
@@ -100,7 +100,7 @@ impl Place {
     }
 
     /// Runs this many clients, and also returns the processor time of all servers.
-    async fn ask(
+    async fn run_load(
         &self,
         way: usize,
         work: Work,
@@ -114,7 +114,7 @@ impl Place {
                 Work::Write | Work::Batch => self.leader,
                 Work::Read => self.nodes[client % self.nodes.len()],
             };
-            clients.push(Visitor(Connection::open(to).await?));
+            clients.push(BenchClient(Connection::open(to).await?));
         }
         let before = self.processor_time();
         let outcome = run(clients, work, time, usize::MAX).await;
@@ -154,12 +154,12 @@ async fn main() -> Result<(), Failure> {
     let options = Options::parse();
     std::fs::create_dir_all(&options.dir)?;
     let dir = tempfile::tempdir_in(&options.dir)?;
-    let place = Place::start(&options, dir.path()).await?;
+    let place = Testbed::start(&options, dir.path()).await?;
     let time = Duration::from_secs_f64(options.seconds);
     // First create all names, and let the balancers find the leader and open their connections.
     for way in 0..WAYS.len() {
         for work in [Work::Write, Work::Read] {
-            place.ask(way, work, 16, Duration::from_secs(1)).await?;
+            place.run_load(way, work, 16, Duration::from_secs(1)).await?;
         }
     }
     let mut measured: [[Measured; 4]; 4] = Default::default();
@@ -171,7 +171,7 @@ async fn main() -> Result<(), Failure> {
             }
             // Each pass begins with another way.
             for way in (0..WAYS.len()).map(|way| (way + pass) % WAYS.len()) {
-                let (outcome, spent) = place.ask(way, work, clients, time).await?;
+                let (outcome, spent) = place.run_load(way, work, clients, time).await?;
                 let kept = &mut measured[at][way];
                 kept.per_second.push(outcome.per_second());
                 kept.p50.push(outcome.quantile(0.5));
@@ -185,7 +185,7 @@ async fn main() -> Result<(), Failure> {
     if place.nodes[leader(place.nodes[0]).await? - 1] != place.leader {
         return Err("another node leads now: what was measured is not what it says".into());
     }
-    tell(&measured);
+    measure_and_print(&measured);
     Ok(())
 }
 
@@ -200,7 +200,7 @@ fn ratio(these: &[f64], those: &[f64]) -> f64 {
     median(these.iter().zip(those).map(|(this, that)| this / that))
 }
 
-fn tell(measured: &[[Measured; 4]; 4]) {
+fn measure_and_print(measured: &[[Measured; 4]; 4]) {
     println!(
         "{:10} {:10} {:>9} {:>8} {:>8} {:>8} {:>7}",
         "", "", "answers/s", "p50 ms", "p99 ms", "cpu µs", "errors"

@@ -9,9 +9,9 @@ use futures_util::stream::{self, StreamExt as _};
 use leaderboard_app_http::body::Body;
 use tokio::sync::watch;
 
-use crate::feeds::feed::{Feed, Resume, Step};
+use crate::feeds::feed::{Feed, ResumePoint, Step};
 use crate::feeds::messages;
-use crate::rest::admin::events::Listener;
+use crate::rest::admin::events::SubscriberGuard;
 
 /// The delay before a client reconnects after its stream has ended: the first value, plus up to the
 /// second one.
@@ -19,20 +19,20 @@ const RETRY_MS: u64 = 250;
 const RETRY_SPREAD_MS: u64 = 750;
 
 /// One client, and what it received last.
-pub(super) struct Follower {
+pub(super) struct Subscriber {
     feed: Arc<Feed>,
     steps: watch::Receiver<Arc<Step>>,
-    had: Resume,
+    had: ResumePoint,
     is_over: bool,
-    _listener: Listener,
+    _listener: SubscriberGuard,
 }
 
-impl Follower {
+impl Subscriber {
     pub(super) fn new(
         feed: Arc<Feed>,
         steps: watch::Receiver<Arc<Step>>,
-        had: Resume,
-        listener: Listener,
+        had: ResumePoint,
+        listener: SubscriberGuard,
     ) -> Self {
         Self { feed, steps, had, is_over: false, _listener: listener }
     }
@@ -43,19 +43,19 @@ impl Follower {
         // Jitter, so that clients do not return all at once.
         let spread = raft_env::random() % RETRY_SPREAD_MS;
         let greeting = messages::retry(RETRY_MS + spread);
-        let messages = stream::iter([greeting]).chain(stream::unfold(self, Self::next));
+        let messages = stream::iter([greeting]).chain(stream::unfold(self, Self::next_message));
         Body::from_stream(messages.map(Ok::<_, Infallible>))
     }
 
     /// Waits for the next message; `None` at the end.
-    async fn next(mut self) -> Option<(Bytes, Self)> {
+    async fn next_message(mut self) -> Option<(Bytes, Self)> {
         while !self.is_over {
             // The feed lives as long as this follower, so there is always another step.
             self.steps.changed().await.ok()?;
             let step = Arc::clone(&self.steps.borrow_and_update());
             self.is_over = step.is_last;
             if let Some(message) = self.feed.message_for(self.had, &step).await {
-                self.had = Resume::Step(step.index);
+                self.had = ResumePoint::Step(step.index);
                 if !message.is_empty() {
                     return Some((message, self));
                 }

@@ -12,12 +12,12 @@ use serde::Deserialize as _;
 use tokio::sync::watch;
 
 use super::*;
-use crate::feeds::delta::tests::{Row, change, data, rows};
+use crate::feeds::delta::tests::{Row, apply_delta, event_data, rows};
 use crate::feeds::feed::Feed;
-use crate::feeds::list::List;
+use crate::feeds::list::TopList;
 use crate::feeds::streams::Streams;
 
-struct Node {
+struct TestNode {
     raft: RaftHandle<Leaderboard>,
     stop: watch::Sender<bool>,
     streams: Arc<Streams>,
@@ -25,7 +25,7 @@ struct Node {
     _directory: tempfile::TempDir,
 }
 
-impl Node {
+impl TestNode {
     async fn start() -> Self {
         let directory = tempfile::tempdir().unwrap();
         let cluster = LocalCluster::start(directory.path(), 1, |_| Leaderboard::default());
@@ -55,113 +55,128 @@ impl Node {
     }
 
     /// The list that clients should have now.
-    fn rows(&self) -> Vec<Row> {
+    fn expected_rows(&self) -> Vec<Row> {
         let state = self.raft.read_stale();
-        let (origin, scores) = wanted().find(&state).unwrap();
-        rows(&List::of(origin, scores, 100))
+        let (origin, scores) = subscription().find(&state).unwrap();
+        rows(&TopList::from_scores(origin, scores, 100))
     }
 
     /// A follower of the board, and its feed.
-    fn follow(&self, had: Resume) -> (Body, Arc<Feed>) {
-        let (feed, steps) = self.streams.follow(wanted(), &self.raft.read_stale()).unwrap();
-        let listener = Listener::new(self.streams.place().unwrap());
-        (Follower::new(Arc::clone(&feed), steps, had, listener).into_body(), feed)
+    fn subscribe(&self, had: ResumePoint) -> (Body, Arc<Feed>) {
+        let (feed, steps) =
+            self.streams.subscribe(subscription(), &self.raft.read_stale()).unwrap();
+        let listener = SubscriberGuard::new(self.streams.acquire_slot().unwrap());
+        (Subscriber::new(Arc::clone(&feed), steps, had, listener).into_body(), feed)
     }
 }
 
-fn wanted() -> Subscription {
+fn subscription() -> Subscription {
     Subscription { board: BoardId::default(), season: None, rows: 100 }
 }
 
 /// The next message; `None` at the end.
-async fn next(body: &mut Body) -> Option<Bytes> {
+async fn next_message(body: &mut Body) -> Option<Bytes> {
     let frame = timeout(Duration::from_secs(20), body.frame()).await.expect("something comes");
     Some(frame?.unwrap().into_data().unwrap())
 }
 
-fn name(message: &[u8]) -> &str {
+fn first_line(message: &[u8]) -> &str {
     std::str::from_utf8(message).unwrap().split_once('\n').unwrap().0
 }
 
 #[tokio::test]
-async fn who_is_slow_is_told_all_at_once_and_who_is_not_shares() {
-    let node = Node::start().await;
+async fn slow_subscriber_catches_up_and_fast_ones_share_deltas() {
+    let node = TestNode::start().await;
     node.vote("a", 1).await;
-    let (mut slow, feed) = node.follow(Resume::Nothing);
-    let (mut quick, _) = node.follow(Resume::Nothing);
-    let (mut other, _) = node.follow(Resume::Nothing);
+    let (mut slow, feed) = node.subscribe(ResumePoint::Nothing);
+    let (mut quick, _) = node.subscribe(ResumePoint::Nothing);
+    let (mut other, _) = node.subscribe(ResumePoint::Nothing);
     let mut list = Vec::new();
     for body in [&mut slow, &mut quick, &mut other] {
-        assert!(name(&next(body).await.unwrap()).starts_with("retry: "));
-        let first = next(body).await.unwrap();
-        assert_eq!(name(&first), "event: snapshot");
-        list = serde_json::from_value(data(&first)["rows"].clone()).unwrap();
+        assert!(first_line(&next_message(body).await.unwrap()).starts_with("retry: "));
+        let first = next_message(body).await.unwrap();
+        assert_eq!(first_line(&first), "event: snapshot");
+        list = serde_json::from_value(event_data(&first)["rows"].clone()).unwrap();
     }
-    assert_eq!(list, node.rows());
+    assert_eq!(list, node.expected_rows());
     for round in 1..=3 {
         let index = node.vote("b", round).await;
-        feed.reflects(index).await;
-        let [one, same] = [next(&mut quick).await.unwrap(), next(&mut other).await.unwrap()];
-        assert_eq!((name(&one), data(&one)["index"].as_u64()), ("event: delta", Some(index.0)));
+        feed.wait_for_index(index).await;
+        let [one, same] =
+            [next_message(&mut quick).await.unwrap(), next_message(&mut other).await.unwrap()];
+        assert_eq!(
+            (first_line(&one), event_data(&one)["index"].as_u64()),
+            ("event: delta", Some(index.0))
+        );
         assert_eq!(one.as_ptr(), same.as_ptr(), "it is written once");
     }
-    let late = next(&mut slow).await.unwrap();
-    assert_eq!(name(&late), "event: delta");
-    change(&mut list, Ranking::Ordinal, &data(&late));
-    assert_eq!(list, node.rows());
+    let late = next_message(&mut slow).await.unwrap();
+    assert_eq!(first_line(&late), "event: delta");
+    apply_delta(&mut list, Ranking::Ordinal, &event_data(&late));
+    assert_eq!(list, node.expected_rows());
 
     // More changes than the node remembers.
     for round in 1..=66 {
         let scores: Vec<_> = (0..SCORES_MAX).map(|at| (format!("p{at}"), round)).collect();
         let index = node.submit(&scores).await;
         if round % 11 == 0 {
-            feed.reflects(index).await;
+            feed.wait_for_index(index).await;
         }
     }
-    let late = next(&mut slow).await.unwrap();
+    let late = next_message(&mut slow).await.unwrap();
     let (resync, snapshot) =
         late.split_at(late.windows(2).position(|it| it == b"\n\n").unwrap() + 2);
-    assert_eq!((name(resync), &data(resync)["why"]), ("event: resync", &"too_old".into()));
-    assert_eq!(name(snapshot), "event: snapshot");
-    assert_eq!(Vec::<Row>::deserialize(&data(snapshot)["rows"]).unwrap(), node.rows());
+    assert_eq!(
+        (first_line(resync), &event_data(resync)["why"]),
+        ("event: resync", &"too_old".into())
+    );
+    assert_eq!(first_line(snapshot), "event: snapshot");
+    assert_eq!(
+        Vec::<Row>::deserialize(&event_data(snapshot)["rows"]).unwrap(),
+        node.expected_rows()
+    );
 
     node.stop.send_replace(true);
-    while next(&mut slow).await.is_some() {}
+    while next_message(&mut slow).await.is_some() {}
     drop((slow, quick, other));
-    assert_eq!(node.streams.followed(), 0, "nothing is left of who has gone");
+    assert_eq!(node.streams.feed_count(), 0, "nothing is left of who has gone");
     node.cluster.shutdown().await.unwrap();
 }
 
 /// In between, the list was a different one, and the client has that one.
 #[tokio::test]
-async fn who_comes_from_elsewhere_has_what_was_then() {
-    let node = Node::start().await;
+async fn resumed_subscriber_gets_delta_from_own_index() {
+    let node = TestNode::start().await;
     let first = node.vote("a", 1).await;
-    let feed = Feed::new(wanted(), node.raft.clone(), &node.raft.read_stale()).unwrap();
+    let feed = Feed::new(subscription(), node.raft.clone(), &node.raft.read_stale()).unwrap();
     let mut changes = None;
     let between = node.vote("z", 5).await;
     let gone = node.propose(&Change::RemovePlayer { board: None, player: "z" }).await;
-    assert_eq!(feed.look(node.raft.read_stale(), &mut changes), Ok(false), "the list is as it was");
+    assert_eq!(
+        feed.publish_if_changed(node.raft.read_stale(), &mut changes),
+        Ok(false),
+        "the list is as it was"
+    );
     node.vote("b", 3).await;
-    assert_eq!(feed.look(node.raft.read_stale(), &mut changes), Ok(true));
-    let step = feed.newest();
+    assert_eq!(feed.publish_if_changed(node.raft.read_stale(), &mut changes), Ok(true));
+    let step = feed.latest_step();
     for (had, named) in [
-        (Resume::Step(first), vec![]),
-        (Resume::Elsewhere(first), vec![]),
-        (Resume::Elsewhere(between), vec!["z"]),
-        (Resume::Elsewhere(gone), vec![]),
+        (ResumePoint::Step(first), vec![]),
+        (ResumePoint::Elsewhere(first), vec![]),
+        (ResumePoint::Elsewhere(between), vec!["z"]),
+        (ResumePoint::Elsewhere(gone), vec![]),
     ] {
         let message = feed.message_for(had, &step).await.unwrap();
-        assert_eq!(name(&message), "event: delta", "{had:?}");
-        let data = data(&message);
+        assert_eq!(first_line(&message), "event: delta", "{had:?}");
+        let data = event_data(&message);
         assert_eq!((&data["gone"], &data["rows"][0]["player"]), (&named.into(), &"b".into()));
     }
     assert_eq!(
-        feed.message_for(Resume::Elsewhere(step.index), &step).await,
+        feed.message_for(ResumePoint::Elsewhere(step.index), &step).await,
         None,
         "the client has it"
     );
-    let useless = feed.message_for(Resume::Impossible, &step).await.unwrap();
-    assert_eq!(name(&useless), "event: resync");
+    let useless = feed.message_for(ResumePoint::Impossible, &step).await.unwrap();
+    assert_eq!(first_line(&useless), "event: resync");
     node.cluster.shutdown().await.unwrap();
 }

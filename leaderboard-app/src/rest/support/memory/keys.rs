@@ -21,15 +21,15 @@ const STEP: u64 = 10_000;
 /// clock: timestamps may jump, and the records of batches have none. Followers keep track too, so
 /// a failover loses no time; a restart only delays trimming.
 #[derive(Debug, Default)]
-pub(super) struct Ages {
+pub(super) struct EntryAges {
     seen: VecDeque<(Instant, LogIndex)>,
     old: Option<LogIndex>,
 }
 
-impl Ages {
+impl EntryAges {
     /// Notes an entry that was applied before `now`, and returns the last one known to be older
     /// than the time for which keys are promised.
-    pub(super) fn see(&mut self, now: Instant, applied: LogIndex) -> Option<LogIndex> {
+    pub(super) fn observe(&mut self, now: Instant, applied: LogIndex) -> Option<LogIndex> {
         let age: Duration = Limits::default().age;
         self.seen.push_back((now, applied));
         while let Some(&(_, index)) = self.seen.front().filter(|(at, _)| now - *at > age) {
@@ -42,9 +42,9 @@ impl Ages {
 
 /// Proposes one step of trimming, if this node leads and keys up to `through` are in the way.
 pub(super) async fn trim(api: &Api, through: LogIndex) {
-    if !api.memory.is_short_for_keys()
+    if !api.memory.should_trim_keys()
         || api.raft.status().raft.role != RoleKind::Leader
-        || !api.all_know(trim::VERSION.into())
+        || !api.all_members_support(trim::VERSION.into())
     {
         return;
     }
@@ -63,10 +63,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn entry_seen_ten_minutes_ago_is_old_and_no_later_one() {
-        let (mut ages, start) = (Ages::default(), Instant::now());
+    fn applied_entry_becomes_trimmable_after_ten_minutes() {
+        let (mut ages, start) = (EntryAges::default(), Instant::now());
         for second in 0..2000 {
-            let old = ages.see(start + Duration::from_secs(second), LogIndex(50 + second));
+            let old = ages.observe(start + Duration::from_secs(second), LogIndex(50 + second));
             assert_eq!(old, second.checked_sub(601).map(|then| LogIndex(50 + then)));
         }
         assert_eq!(ages.seen.len(), 601);

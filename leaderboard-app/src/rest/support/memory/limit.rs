@@ -8,19 +8,19 @@ use rustix::process::{Resource, getrlimit};
 const UNKNOWN: u64 = 1 << 50;
 
 /// The smallest of the limits of cgroups, of the process and of the machine.
-pub(super) fn of_system() -> u64 {
+pub(super) fn system_limit() -> u64 {
     if raft_env::is_simulated() {
         return UNKNOWN;
     }
     // These also count stacks and the allocator's reserves, which are mapped and never used.
     let data = getrlimit(Resource::Data).current.map(|bytes| bytes / 4 * 3);
     let address_space = getrlimit(Resource::As).current.map(|bytes| bytes / 2);
-    let of_files = in_files(|path| std::fs::read_to_string(path).ok());
+    let of_files = cgroup_or_machine_limit(|path| std::fs::read_to_string(path).ok());
     let limits = [data, address_space, of_files];
     limits.into_iter().flatten().fold(UNKNOWN, u64::min)
 }
 
-fn in_files(read: impl Fn(&Path) -> Option<String>) -> Option<u64> {
+fn cgroup_or_machine_limit(read: impl Fn(&Path) -> Option<String>) -> Option<u64> {
     let machine = read(Path::new("/proc/meminfo")).and_then(|text| {
         let total = text.lines().find_map(|line| line.strip_prefix("MemTotal:"))?;
         total.trim().strip_suffix(" kB")?.parse::<u64>().ok()?.checked_mul(1024)
@@ -47,10 +47,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn limit_of_any_cgroup_or_the_machine_is_the_smallest() {
+    fn memory_limit_is_minimum_of_cgroups_and_machine() {
         let limit = |groups: &str, files: &[(&str, &str)]| {
             let proc = [("/proc/meminfo", "MemTotal:   8 kB\n"), ("/proc/self/cgroup", groups)];
-            in_files(|path| {
+            cgroup_or_machine_limit(|path| {
                 let found = proc.iter().chain(files).find(|(name, _)| Path::new(name) == path);
                 found.map(|(_, text)| (*text).to_owned())
             })
@@ -63,6 +63,6 @@ mod tests {
             ("4:memory:/docker/c\n0::/\n", "/sys/fs/cgroup/memory/memory.limit_in_bytes");
         assert_eq!(limit(v1, &[(top, "5\n")]), Some(5));
         assert_eq!(limit(v1, &[(top, "9223372036854771712\n")]), Some(8192));
-        assert_eq!(in_files(|_| None), None);
+        assert_eq!(cgroup_or_machine_limit(|_| None), None);
     }
 }

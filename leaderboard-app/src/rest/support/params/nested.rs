@@ -7,13 +7,13 @@ use leaderboard_app_score_files::metadata::MetadataError;
 use serde_json::Value as Json;
 use serde_json::value::RawValue;
 
-use super::{Params, Value, no_string, wrong_type};
+use super::{Params, Value, invalid_json_string, wrong_type};
 use crate::rest::support::problem::{Code, Problem};
 
 impl Params {
     /// Whether the parameter is `null`. If so, removes it.
-    pub(crate) fn null(&mut self, name: &str) -> bool {
-        let Some(at) = self.place(name) else { return false };
+    pub(crate) fn take_null(&mut self, name: &str) -> bool {
+        let Some(at) = self.index_of(name) else { return false };
         self.given[at].take_if(|value| value.is_null()).is_some()
     }
 
@@ -25,12 +25,12 @@ impl Params {
             Some(Value::Number(json) | Value::Other(json)) => json,
             Some(Value::Boolean(value)) => value.to_string(),
         };
-        metadata::checked(&json).map_err(|error| {
+        metadata::validate_and_compact(&json).map_err(|error| {
             let code = match error {
                 MetadataError::TooLong => Code::MetadataTooLong,
                 _ => Code::MalformedJson,
             };
-            Problem::refused(code, format!("`{}` {error}.", self.called(name)))
+            Problem::client_error(code, format!("`{}` {error}.", self.qualified_name(name)))
         })
     }
 
@@ -41,13 +41,13 @@ impl Params {
         allowed: &'static [&'static str],
     ) -> Result<Option<Self>, Problem> {
         let Some(value) = self.take(name) else { return Ok(None) };
-        object_in(&value, format!("{}{name}", self.within), allowed).map(Some)
+        parse_object(&value, format!("{}{name}", self.within), allowed).map(Some)
     }
 
     /// The result of `read` for the members of each object in a list of 1 to `max`, if it was
     /// given. For an item that cannot be read, it is that of `unfit` for the problem and the item.
     /// `shortcut` gets the JSON of each item first, and may return what `read` would.
-    pub(crate) fn each<T, E>(
+    pub(crate) fn map_objects<T, E>(
         &mut self,
         name: &str,
         max: usize,
@@ -62,7 +62,7 @@ impl Params {
             "objects",
             |json| shortcut(json).map(Ok),
             |value, name| {
-                let item = object_in(&value, name, allowed).and_then(|mut item| read(&mut item));
+                let item = parse_object(&value, name, allowed).and_then(|mut item| read(&mut item));
                 let json = if let Value::Other(json) = &value { json } else { "" };
                 Ok(item.map_err(|problem| unfit(problem, json)))
             },
@@ -70,7 +70,7 @@ impl Params {
     }
 
     /// The strings in a list of that length, if it was given, each with its name in errors.
-    pub(crate) fn texts(
+    pub(crate) fn string_list(
         &mut self,
         name: &str,
         length: RangeInclusive<usize>,
@@ -102,32 +102,32 @@ impl Params {
         };
         let name = format!("{}{name}", self.within);
         let items: Vec<&RawValue> = serde_json::from_str(&text).map_err(|error| {
-            Problem::refused(Code::MalformedJson, format!("`{name}`: {error}."))
+            Problem::client_error(Code::MalformedJson, format!("`{name}`: {error}."))
         })?;
         if !length.contains(&items.len()) {
             let (start, end) = (length.start(), length.end());
             let detail = format!("`{name}` must have {start} to {end} items, not {}.", items.len());
-            return Err(Problem::refused(Code::OutOfRange, detail));
+            return Err(Problem::client_error(Code::OutOfRange, detail));
         }
         let item = |(at, item): (usize, &&RawValue)| {
             if let Some(item) = shortcut(item.get()) {
                 return Ok(item);
             }
             let name = format!("{name}[{at}]");
-            read(Value::of_json(item.get()).ok_or_else(|| no_string(&name))?, name)
+            read(Value::from_json(item.get()).ok_or_else(|| invalid_json_string(&name))?, name)
         };
         items.iter().enumerate().map(item).collect::<Result<_, _>>().map(Some)
     }
 }
 
-fn object_in(
+fn parse_object(
     value: &Value,
     name: String,
     allowed: &'static [&'static str],
 ) -> Result<Params, Problem> {
     match value {
         Value::Other(text) if text.starts_with('{') => {
-            let mut params = Params::within(name + ".", allowed);
+            let mut params = Params::with_prefix(name + ".", allowed);
             params.add_json(text.as_bytes())?;
             Ok(params)
         }
@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn json_is_kept_digit_for_digit_in_as_few_bytes_as_it_takes() {
+    fn metadata_is_compacted_with_numbers_verbatim() {
         for (given, kept) in [
             (r#" { "a b" : [ 1.50, "x \\" , "\" y" ] } "#, Some(r#"{"a b":[1.50,"x \\","\" y"]}"#)),
             ("\"a\\n\"", Some("\"a\\n\"")),
@@ -164,11 +164,17 @@ mod tests {
     }
 
     #[test]
-    fn errors_name_the_item() {
+    fn list_parameter_errors_name_the_item() {
         let list = |body: &str| {
             let read = |item: &mut Params| item.integer("n", 0..=9);
-            let items =
-                params(body)?.each("list", 3, &["n"], |_| None, read, |problem, _| problem)?;
+            let items = params(body)?.map_objects(
+                "list",
+                3,
+                &["n"],
+                |_| None,
+                read,
+                |problem, _| problem,
+            )?;
             items.unwrap().into_iter().collect::<Result<Vec<_>, _>>()
         };
         assert_eq!(list(r#"{"list":[{"n":1},{}]}"#).unwrap(), [Some(1), None]);
@@ -184,9 +190,9 @@ mod tests {
             (r#"{"list":{}}"#, "`list` must be an array of objects, not an object."),
             (r#"{"list":[]}"#, "`list` must have 1 to 3 items, not 0."),
         ] {
-            assert_eq!(list(body).unwrap_err().parts().1, detail, "{body}");
+            assert_eq!(list(body).unwrap_err().code_and_detail().1, detail, "{body}");
         }
-        let names = |body: &str| params(body)?.texts("names", 1..=2);
+        let names = |body: &str| params(body)?.string_list("names", 1..=2);
         assert!(names(r#"{"names":["a","b"]}"#).is_ok());
         for body in [r#"{"names":["a",1]}"#, r#"{"names":["\ud800"]}"#, r#"{"names":"a"}"#] {
             assert!(names(body).is_err(), "{body}");

@@ -3,12 +3,12 @@
 use proptest::prelude::*;
 
 use super::*;
-use crate::rules::tests::change as rules;
+use crate::rules::tests::arb_rules_change as rules;
 use crate::types::Score;
 
 /// The owned data of a [`Change`].
 #[derive(Clone, Debug)]
-pub(crate) enum Owned {
+pub(crate) enum OwnedChange {
     Submit { board: String, season: Option<String>, scores: Vec<(String, i64, Option<String>)> },
     SetBoard { board: String, presence: Presence, rules: RulesChange },
     DeleteBoard { board: String },
@@ -26,8 +26,8 @@ fn submission((player, score, metadata): &(String, i64, Option<String>)) -> Subm
     Submission { player, score, metadata: metadata.as_deref() }
 }
 
-impl Owned {
-    pub(crate) fn change(&self) -> Change<'_> {
+impl OwnedChange {
+    pub(crate) fn as_change(&self) -> Change<'_> {
         match self {
             Self::Submit { board, season, scores } => {
                 let scores = scores.iter().map(submission).collect();
@@ -59,7 +59,7 @@ impl Owned {
 }
 
 /// Changes of few boards, seasons and players, so that they affect each other.
-pub(crate) fn changes() -> impl Strategy<Value = Owned> {
+pub(crate) fn arb_change() -> impl Strategy<Value = OwnedChange> {
     let board = || "[xy]|default";
     let season = || prop::option::weighted(0.2, "[a-c]|1970-01-01");
     let metadata = prop::option::weighted(0.2, "[0-9]{1,3}");
@@ -68,52 +68,52 @@ pub(crate) fn changes() -> impl Strategy<Value = Owned> {
     let some_season = || "[a-c]|1970-01-01|day|current";
     prop_oneof![
         8 => (board(), season(), scores)
-            .prop_map(|(board, season, scores)| Owned::Submit { board, season, scores }),
+            .prop_map(|(board, season, scores)| OwnedChange::Submit { board, season, scores }),
         3 => (board(), prop::sample::select(&PRESENCES), rules())
-            .prop_map(|(board, presence, rules)| Owned::SetBoard { board, presence, rules }),
-        1 => board().prop_map(|board| Owned::DeleteBoard { board }),
+            .prop_map(|(board, presence, rules)| OwnedChange::SetBoard { board, presence, rules }),
+        1 => board().prop_map(|board| OwnedChange::DeleteBoard { board }),
         1 => (prop::option::of(board()), "[a-e]")
-            .prop_map(|(board, player)| Owned::RemovePlayer { board, player }),
-        1 => Just(Owned::Turn),
-        1 => (0_u64..3, any::<u128>()).prop_map(|(index, digest)| Owned::Compare(index, digest)),
-        1 => (0_u64..60_000_000_000, any::<bool>()).prop_map(|(now, back)| Owned::SetTime(now, back)),
+            .prop_map(|(board, player)| OwnedChange::RemovePlayer { board, player }),
+        1 => Just(OwnedChange::Turn),
+        1 => (0_u64..3, any::<u128>()).prop_map(|(index, digest)| OwnedChange::Compare(index, digest)),
+        1 => (0_u64..60_000_000_000, any::<bool>()).prop_map(|(now, back)| OwnedChange::SetTime(now, back)),
         2 => (board(), prop::option::of(some_season()), score)
-            .prop_map(|(board, season, score)| Owned::SetScore { board, season, score }),
-        1 => ("[a-e]", "[a-f]").prop_map(|(player, to)| Owned::RenamePlayer { player, to }),
+            .prop_map(|(board, season, score)| OwnedChange::SetScore { board, season, score }),
+        1 => ("[a-e]", "[a-f]").prop_map(|(player, to)| OwnedChange::RenamePlayer { player, to }),
         1 => (board(), some_season(), "[a-e]")
-            .prop_map(|(board, season, player)| Owned::RemoveFromSeason { board, season, player }),
+            .prop_map(|(board, season, player)| OwnedChange::RemoveFromSeason { board, season, player }),
     ]
 }
 
 proptest! {
     #[test]
-    fn reads_what_it_wrote(change in changes(), key in prop::option::of("[ -~]{1,128}")) {
+    fn change_encoding_round_trips(change in arb_change(), key in prop::option::of("[ -~]{1,128}")) {
         let key = key.map(|key| IdempotencyKey::new(&key).unwrap());
-        let bytes = change.change().encode(key.as_ref());
+        let bytes = change.as_change().encode(key.as_ref());
         let (asked, read) = Change::decode(&bytes).unwrap();
-        prop_assert_eq!(read, change.change());
+        prop_assert_eq!(read, change.as_change());
         prop_assert_eq!(asked.map(|asked| asked.key), key.as_ref().map(IdempotencyKey::as_str));
         prop_assert!(!crate::log::command::is_vote(&bytes));
-        prop_assert!(crate::log::command::is_known(&bytes));
+        prop_assert!(crate::log::command::is_supported(&bytes));
     }
 
     /// A client may repeat a request while the nodes are upgraded.
     #[test]
-    fn all_versions_of_a_request_have_one_fingerprint(
-        change in changes(),
+    fn change_fingerprint_is_equal_across_versions(
+        change in arb_change(),
         digests in prop::option::of(prop::collection::vec(any::<u128>(), 0..3)),
     ) {
         let condition = digests.map_or(Condition::Exists, |digests| {
             Condition::OneOf(digests.into_iter().map(Digest::of).collect())
         });
         let key = IdempotencyKey::new("k").unwrap();
-        let first = change.change().encode(Some(&key));
-        let second = change.change().encode_v2(Some(&key), &condition);
-        prop_assert!(crate::log::command::is_known(&second));
+        let first = change.as_change().encode(Some(&key));
+        let second = change.as_change().encode_v2(Some(&key), &condition);
+        prop_assert!(crate::log::command::is_supported(&second));
         prop_assert!(!crate::log::command::is_vote(&second));
         let (first, second) = (ChangeCommand::read(&first).unwrap(), ChangeCommand::read(&second).unwrap());
-        let third = change.change().encode_v3(Some(&key), &condition, None);
-        prop_assert!(crate::log::command::is_known(&third) && !crate::log::command::is_vote(&third));
+        let third = change.as_change().encode_v3(Some(&key), &condition, None);
+        prop_assert!(crate::log::command::is_supported(&third) && !crate::log::command::is_vote(&third));
         let third = ChangeCommand::read(&third).unwrap();
         prop_assert_eq!((third.asked, &third.change, &third.condition), (first.asked, &first.change, &condition));
         prop_assert_eq!(first.asked, second.asked);
@@ -123,7 +123,7 @@ proptest! {
     }
 
     #[test]
-    fn hostile_bytes_are_refused_or_read_back_the_same(
+    fn arbitrary_change_bytes_are_rejected_or_round_trip(
         kind in 2_u8..13,
         bytes in prop::collection::vec(prop_oneof![0_u8..4, Just(b'a'), any::<u8>()], 0..60),
     ) {
@@ -135,12 +135,12 @@ proptest! {
     }
 
     #[test]
-    fn a_damaged_change_is_refused_or_another_one(
-        change in changes(),
+    fn corrupted_change_is_rejected_or_round_trips(
+        change in arb_change(),
         at: prop::sample::Index,
         byte: u8,
     ) {
-        let bytes = change.change().encode(None);
+        let bytes = change.as_change().encode(None);
         prop_assert!(Change::decode(&bytes[..at.index(bytes.len())]).is_err());
         let mut damaged = bytes.to_vec();
         damaged[at.index(bytes.len())] = byte;
@@ -153,7 +153,7 @@ proptest! {
 
 /// The log keeps these bytes, so their meaning must never change.
 #[test]
-fn they_stay_readable() {
+fn change_encoding_is_stable() {
     let scores =
         vec![Submission { player: "zoë", score: Score::new(-2).unwrap(), metadata: Some("1") }];
     let change = Change::Submit { board: "b", season: Some("s"), scores };

@@ -39,13 +39,13 @@ impl Builder {
     }
 
     /// The index with all keys.
-    pub(crate) fn end(self) -> OrderedIndex {
+    pub(crate) fn finish(self) -> OrderedIndex {
         let Self { leaves: mut level, leaf } = self;
         let len = WIDTH * level.len() + leaf.len();
         level.push(Node::Leaf(Arc::new(leaf)));
         while level.len() > 1 {
-            fill_last(&mut level);
-            level = put_above(level);
+            rebalance_last(&mut level);
+            level = build_parent_level(level);
         }
         let root = level.pop().expect("no level is empty");
         OrderedIndex { len, root }
@@ -53,16 +53,16 @@ impl Builder {
 }
 
 /// Balances the last two nodes if the last one has too few keys or children.
-fn fill_last(level: &mut [Node]) {
+fn rebalance_last(level: &mut [Node]) {
     let [.., left, right] = level else { return };
     if right.width() < WIDTH_MIN {
         let width = left.width() + right.width();
-        left.share(right, width / 2);
+        left.redistribute(right, width / 2);
     }
 }
 
 /// Builds the level above these nodes.
-fn put_above(level: Vec<Node>) -> Vec<Node> {
+fn build_parent_level(level: Vec<Node>) -> Vec<Node> {
     let mut above = Vec::with_capacity(level.len().div_ceil(WIDTH));
     let mut inner = Inner::new();
     for node in level {
@@ -70,8 +70,8 @@ fn put_above(level: Vec<Node>) -> Vec<Node> {
             above.push(Node::Inner(Arc::new(std::mem::replace(&mut inner, Inner::new()))));
         }
         let is_first = above.is_empty() && inner.width() == 0;
-        let first = if is_first { Key::MIN } else { node.first() };
-        inner.insert_child(inner.width(), first, node.count(), node);
+        let first = if is_first { Key::MIN } else { node.separator_key() };
+        inner.insert_child(inner.width(), first, node.key_count(), node);
     }
     above.push(Node::Inner(Arc::new(inner)));
     above

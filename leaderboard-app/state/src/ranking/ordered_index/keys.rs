@@ -39,7 +39,7 @@ impl Keys {
     }
 
     /// Whether this key is there. `seq` comes first: unlike a score, it is rarely equal by chance.
-    pub(super) fn has(&self, at: usize, key: Key) -> bool {
+    pub(super) fn has_key_at(&self, at: usize, key: Key) -> bool {
         self.get(at).is_some_and(|other| other.seq == key.seq && other == key)
     }
 
@@ -68,7 +68,7 @@ impl Keys {
 
     /// Reads a value from each cache line. Nothing here depends on a value, `len` included, so the
     /// processor reads the lines of many lists at the same time.
-    pub(super) fn touch(&self) -> u64 {
+    pub(super) fn prefetch(&self) -> u64 {
         let mut all = 0;
         for at in (0..WIDTH_MAX).step_by(LINE) {
             all ^= self.scores[at].cast_unsigned() ^ self.seqs[at];
@@ -96,18 +96,23 @@ impl Keys {
     }
 
     /// Moves keys between this list and the next one, so that this one has `len` of them.
-    pub(super) fn share(&mut self, right: &mut Self, len: usize) {
+    pub(super) fn redistribute(&mut self, right: &mut Self, len: usize) {
         let lens = (self.len, right.len);
-        share(&mut self.scores, &mut right.scores, lens, len);
-        share(&mut self.seqs, &mut right.seqs, lens, len);
-        share(&mut self.players, &mut right.players, lens, len);
+        redistribute_column(&mut self.scores, &mut right.scores, lens, len);
+        redistribute_column(&mut self.seqs, &mut right.seqs, lens, len);
+        redistribute_column(&mut self.players, &mut right.players, lens, len);
         right.len = lens.0 + lens.1 - len;
         self.len = len;
     }
 }
 
 /// Moves values between two columns with `lens` values, so that the left one has `len`.
-pub(super) fn share<T: Copy>(left: &mut [T], right: &mut [T], lens: (usize, usize), len: usize) {
+pub(super) fn redistribute_column<T: Copy>(
+    left: &mut [T],
+    right: &mut [T],
+    lens: (usize, usize),
+    len: usize,
+) {
     if let Some(moved) = lens.0.checked_sub(len) {
         right.copy_within(..lens.1, moved);
         right[..moved].copy_from_slice(&left[len..lens.0]);

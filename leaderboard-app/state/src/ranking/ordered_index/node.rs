@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::Key;
-use super::keys::{Keys, WIDTH_MAX, share};
+use super::keys::{Keys, WIDTH_MAX, redistribute_column};
 
 /// The fewest keys in a leaf and children of an inner node, except for the root.
 pub(super) const WIDTH_MIN: usize = WIDTH_MAX * 3 / 8;
@@ -46,7 +46,7 @@ impl Node {
     }
 
     /// The number of keys below this node, from the counts of its children.
-    pub(super) fn count(&self) -> usize {
+    pub(super) fn key_count(&self) -> usize {
         match self {
             Self::Leaf(keys) => keys.len(),
             Self::Inner(inner) => inner.count_before(inner.width()),
@@ -54,7 +54,7 @@ impl Node {
     }
 
     /// The key that separates this node from the previous one.
-    pub(super) fn first(&self) -> Key {
+    pub(super) fn separator_key(&self) -> Key {
         let keys = match self {
             Self::Leaf(keys) => keys,
             Self::Inner(inner) => &inner.firsts,
@@ -71,7 +71,7 @@ impl Node {
     }
 
     /// An empty node of the same level.
-    fn new_neighbour(&self) -> Self {
+    fn new_sibling(&self) -> Self {
         match self {
             Self::Leaf(_) => Self::Leaf(Arc::new(Keys::EMPTY)),
             Self::Inner(_) => Self::Inner(Arc::new(Inner::new())),
@@ -84,7 +84,7 @@ impl Node {
         match self {
             Self::Leaf(keys) => {
                 let at = keys.lower_bound(key);
-                if keys.has(at, key) {
+                if keys.has_key_at(at, key) {
                     return None;
                 }
                 Arc::make_mut(keys).insert(at, key);
@@ -100,7 +100,7 @@ impl Node {
         match self {
             Self::Leaf(keys) => {
                 let at = keys.lower_bound(key);
-                if !keys.has(at, key) {
+                if !keys.has_key_at(at, key) {
                     return None;
                 }
                 Arc::make_mut(keys).remove(at);
@@ -112,13 +112,13 @@ impl Node {
 
     /// Moves keys or children between this node and the next one of the same level, so that this
     /// one has `width` of them.
-    pub(super) fn share(&mut self, right: &mut Self, width: usize) {
+    pub(super) fn redistribute(&mut self, right: &mut Self, width: usize) {
         match (self, right) {
             (Self::Leaf(left), Self::Leaf(right)) => {
-                Arc::make_mut(left).share(Arc::make_mut(right), width);
+                Arc::make_mut(left).redistribute(Arc::make_mut(right), width);
             }
             (Self::Inner(left), Self::Inner(right)) => {
-                Arc::make_mut(left).share(Arc::make_mut(right), width);
+                Arc::make_mut(left).redistribute(Arc::make_mut(right), width);
             }
             _ => unreachable!("neighbours are on one level, so both are leaves or neither is"),
         }
@@ -132,7 +132,7 @@ impl Inner {
     }
 
     /// Creates a new root above the current one, which has `count` keys.
-    pub(super) fn above(root: Node, count: usize) -> Self {
+    pub(super) fn new_root(root: Node, count: usize) -> Self {
         let mut inner = Self::new();
         inner.insert_child(0, Key::MIN, count, root);
         inner
@@ -149,7 +149,7 @@ impl Inner {
     /// The child that has `key` below it, or would have it.
     pub(super) fn child_for(&self, key: Key) -> usize {
         let at = self.firsts.lower_bound(key);
-        if self.firsts.has(at, key) { at } else { at.saturating_sub(1) }
+        if self.firsts.has_key_at(at, key) { at } else { at.saturating_sub(1) }
     }
 
     /// The number of keys below the children before this one.
@@ -187,7 +187,7 @@ impl Inner {
     fn insert(&mut self, key: Key) -> Option<usize> {
         let mut at = self.child_for(key);
         if self.children[at].is_full() {
-            self.make_room(at);
+            self.spill_or_split(at);
             at = self.child_for(key);
         }
         let rank = self.children[at].insert(key)?;
@@ -200,59 +200,59 @@ impl Inner {
         let rank = self.children[at].remove(key)? + self.count_before(at);
         self.counts[at] -= 1;
         if self.children[at].width() < WIDTH_MIN {
-            self.refill(at);
+            self.merge_or_borrow(at);
         }
         Some(rank)
     }
 
     /// Makes room in the full child `at`: a neighbour takes a part, or a new one if the neighbours
     /// have no room. This node must not be full.
-    fn make_room(&mut self, at: usize) {
+    fn spill_or_split(&mut self, at: usize) {
         let is_roomy = |at: usize| self.children.get(at).is_some_and(|n| n.width() <= ROOMY_MAX);
         let left = match at.checked_sub(1) {
             _ if is_roomy(at + 1) => at,
             Some(before) if is_roomy(before) => before,
             _ => {
-                let right = self.children[at].new_neighbour();
+                let right = self.children[at].new_sibling();
                 self.insert_child(at + 1, Key::default(), 0, right);
                 at
             }
         };
         let width = self.children[left].width() + self.children[left + 1].width();
-        self.share_out(left, width / 2);
+        self.rebalance_children(left, width / 2);
     }
 
     /// Refills child `at`, which has too few: merges it with a neighbour, or takes some from there.
-    fn refill(&mut self, at: usize) {
+    fn merge_or_borrow(&mut self, at: usize) {
         if self.width() < 2 {
             return; // This is the root, which its only child replaces.
         }
         let left = at.saturating_sub(1);
         let width = self.children[left].width() + self.children[left + 1].width();
         if width > MERGED_MAX {
-            self.share_out(left, width / 2);
+            self.rebalance_children(left, width / 2);
         } else {
-            self.share_out(left, width);
+            self.rebalance_children(left, width);
             self.remove_child(left + 1);
         }
     }
 
     /// Moves keys or children between child `at` and the next one, so that the first has this
     /// width.
-    fn share_out(&mut self, at: usize, width: usize) {
+    fn rebalance_children(&mut self, at: usize, width: usize) {
         let both = self.counts[at] + self.counts[at + 1];
         let (left, right) = self.children.split_at_mut(at + 1);
         let (left, right) = (&mut left[at], &mut right[0]);
-        left.share(right, width);
-        self.counts[at] = left.count();
+        left.redistribute(right, width);
+        self.counts[at] = left.key_count();
         self.counts[at + 1] = both - self.counts[at];
-        self.firsts.set(at + 1, right.first());
+        self.firsts.set(at + 1, right.separator_key());
     }
 
-    fn share(&mut self, right: &mut Self, width: usize) {
+    fn redistribute(&mut self, right: &mut Self, width: usize) {
         let widths = (self.width(), right.width());
-        share(&mut self.counts, &mut right.counts, widths, width);
-        self.firsts.share(&mut right.firsts, width);
+        redistribute_column(&mut self.counts, &mut right.counts, widths, width);
+        self.firsts.redistribute(&mut right.firsts, width);
         if width < widths.0 {
             right.children.splice(..0, self.children.drain(width..));
         } else {

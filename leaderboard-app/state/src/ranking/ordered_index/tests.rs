@@ -32,7 +32,7 @@ fn check_node(node: &Node, is_root: bool) -> (usize, usize) {
 }
 
 /// Compares the index with a slow, obviously right twin: a sorted vector.
-fn check(index: &OrderedIndex, twin: &[Key]) {
+fn assert_matches_model(index: &OrderedIndex, twin: &[Key]) {
     assert_eq!(check_node(&index.root, true).1, index.len());
     assert!(index.iter_from(0).eq(twin.iter().copied()), "the keys differ");
     assert_eq!(index.is_empty(), twin.is_empty());
@@ -52,7 +52,7 @@ enum Op {
     Rebuild,
 }
 
-fn op() -> impl Strategy<Value = Op> {
+fn arb_op() -> impl Strategy<Value = Op> {
     let key = 0..20_000_u32;
     let run = (0..20_000_u32, 1..3_000_u32, prop::sample::select(vec![1, 2, 7, 19_997]));
     prop_oneof![
@@ -82,7 +82,7 @@ fn remove(index: &mut OrderedIndex, twin: &mut Vec<Key>, key: Key) {
     }
 }
 
-fn query(index: &OrderedIndex, twin: &[Key], number: u32) {
+fn check_queries(index: &OrderedIndex, twin: &[Key], number: u32) {
     let key = key(number);
     let place = twin.binary_search(&key);
     assert_eq!(index.rank_of(key), place.ok());
@@ -108,7 +108,7 @@ fn apply(index: &mut OrderedIndex, twin: &mut Vec<Key>, op: &Op) {
         Op::RemoveRun(start, count, stride) => {
             run(start, count, stride).for_each(|key| remove(index, twin, key));
         }
-        Op::Query(number) => query(index, twin, number),
+        Op::Query(number) => check_queries(index, twin, number),
         Op::Rebuild => *index = OrderedIndex::from_ascending(twin.iter().copied()).unwrap(),
         Op::Clone => {}
     }
@@ -118,7 +118,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
     #[test]
-    fn agrees_with_a_sorted_vector(ops in prop::collection::vec(op(), 1..40)) {
+    fn btree_matches_sorted_vector_model(ops in prop::collection::vec(arb_op(), 1..40)) {
         let (mut index, mut twin) = (OrderedIndex::default(), Vec::new());
         let mut kept = Vec::new();
         for op in &ops {
@@ -126,16 +126,16 @@ proptest! {
                 kept.push((index.clone(), twin.clone()));
             }
             apply(&mut index, &mut twin, op);
-            check(&index, &twin);
+            assert_matches_model(&index, &twin);
         }
         // Writing to one copy must not show in another.
         for (index, twin) in &kept {
-            check(index, twin);
+            assert_matches_model(index, twin);
         }
     }
 
     #[test]
-    fn is_built_at_once_as_by_inserts(numbers in prop::collection::vec(any::<u32>(), 0..9_000)) {
+    fn btree_bulk_load_matches_single_inserts(numbers in prop::collection::vec(any::<u32>(), 0..9_000)) {
         let keys: BTreeSet<Key> = numbers.iter().map(|number| key(*number)).collect();
         let mut inserted = OrderedIndex::default();
         for number in &numbers {
@@ -143,8 +143,8 @@ proptest! {
         }
         let built = OrderedIndex::from_ascending(keys.iter().copied()).unwrap();
         let twin: Vec<Key> = keys.into_iter().collect();
-        check(&built, &twin);
-        check(&inserted, &twin);
+        assert_matches_model(&built, &twin);
+        assert_matches_model(&inserted, &twin);
         if let [first, .., last] = twin[..] {
             prop_assert!(OrderedIndex::from_ascending([last, first]).is_err());
             prop_assert!(OrderedIndex::from_ascending([first, first]).is_err());
@@ -156,7 +156,7 @@ proptest! {
 ///
 ///     ORDERED_INDEX_STEPS=1000000 cargo test -p leaderboard-app --lib ordered_index -- --nocapture
 #[test]
-fn goes_on_agreeing() {
+fn btree_matches_model_in_long_random_run() {
     let steps = std::env::var("ORDERED_INDEX_STEPS").map_or(20_000, |text| text.parse().unwrap());
     let seed = std::env::var("ORDERED_INDEX_SEED")
         .map_or_else(|_| getrandom::u64().unwrap(), |text| text.parse().unwrap());
@@ -176,19 +176,19 @@ fn goes_on_agreeing() {
         match (random() % 10, step / 30_000 % 2) {
             (0..6, 0) | (0..3, _) => insert(&mut index, &mut twin, key(number)),
             (6..9, 0) | (3..9, _) => remove(&mut index, &mut twin, key(number)),
-            _ => query(&index, &twin, number % 20_000),
+            _ => check_queries(&index, &twin, number % 20_000),
         }
         if step % 10_007 == 0 {
-            check(&index, &twin);
-            check(&kept.0, &kept.1);
+            assert_matches_model(&index, &twin);
+            assert_matches_model(&kept.0, &kept.1);
             kept = (index.clone(), twin.clone());
         }
     }
-    check(&index, &twin);
+    assert_matches_model(&index, &twin);
 }
 
 #[test]
-fn grows_to_four_levels_and_shrinks_to_nothing() {
+fn btree_grows_deep_and_shrinks_to_empty() {
     let mut index = OrderedIndex::default();
     let count = 300_000_u32;
     // A multiplier prime to the count visits every key once, in an order far from sorted.
@@ -210,13 +210,13 @@ fn grows_to_four_levels_and_shrinks_to_nothing() {
     for n in 0..count {
         index.remove(shuffled(n)).unwrap();
     }
-    check(&index, &[]);
+    assert_matches_model(&index, &[]);
     assert_eq!(index.at_rank(0), None);
     assert_eq!(index.iter_from(usize::MAX).next(), None);
 }
 
 #[test]
-fn a_clone_shares_what_is_not_touched() {
+fn btree_clone_shares_unmodified_nodes() {
     let key = |player: u32| Key { score: i64::from(player), seq: 0, player };
     let mut index = OrderedIndex::from_ascending((0..2_000).map(key)).unwrap();
     let before = index.clone();

@@ -7,13 +7,13 @@ use super::*;
 use crate::rules::{ORDERS, RANKINGS};
 
 #[derive(Clone, Default)]
-struct Twin {
+struct Model {
     seq: u64,
     players: Vec<(String, i64, u64)>,
 }
 
-impl Twin {
-    fn put(&mut self, player: &str, score: i64) {
+impl Model {
+    fn set_score(&mut self, player: &str, score: i64) {
         self.players.retain(|(name, ..)| name != player);
         self.seq += 1;
         self.players.push((player.to_owned(), score, self.seq));
@@ -27,7 +27,7 @@ impl Twin {
     }
 
     /// Name, score, seq and rank, best first.
-    fn ranked(&self, rules: &Rules) -> Vec<(String, i64, u64, u64)> {
+    fn ranked_rows(&self, rules: &Rules) -> Vec<(String, i64, u64, u64)> {
         let mut players = self.players.clone();
         let sorted_by = |score: i64| if rules.order == Order::Desc { -score } else { score };
         players.sort_by_key(|(_, score, seq)| (sorted_by(*score), *seq));
@@ -49,25 +49,25 @@ impl Twin {
     }
 }
 
-fn rules() -> impl Strategy<Value = Rules> {
+fn arb_rules() -> impl Strategy<Value = Rules> {
     (prop::sample::select(&ORDERS), prop::sample::select(&RANKINGS))
         .prop_map(|(order, ranking)| Rules { order, ranking, ..Rules::default() })
 }
 
 /// A new score, or `None` to remove the player.
-fn steps() -> impl Strategy<Value = Vec<(String, Option<i64>)>> {
+fn arb_steps() -> impl Strategy<Value = Vec<(String, Option<i64>)>> {
     prop::collection::vec(("[a-h]", prop::option::weighted(0.8, -3_i64..=3)), 0..80)
 }
 
 #[test]
-fn a_captured_ranking_stays_as_it_was() {
+fn captured_ranking_ignores_later_writes() {
     let mut names = Names::default();
     let mut standings = Standings::new(scope(), &Rules::default());
-    let numbers = ["a", "b"].map(|name| names.number_for(name));
-    standings.put(numbers[0], "a", score(5), LogIndex(1));
+    let numbers = ["a", "b"].map(|name| names.intern(name));
+    standings.set_score(numbers[0], "a", score(5), LogIndex(1));
     let captured = Scores::new(&standings, &names).capture();
-    standings.put(numbers[1], "b", score(9), LogIndex(2));
-    standings.put(numbers[0], "a", score(7), LogIndex(3));
+    standings.set_score(numbers[1], "b", score(9), LogIndex(2));
+    standings.set_score(numbers[0], "a", score(7), LogIndex(3));
     assert!(captured.into_lines().iter().eq([("a", score(5), None)]));
 }
 
@@ -79,7 +79,7 @@ fn score(score: i64) -> Score {
     Score::new(score).unwrap()
 }
 
-fn told(standings: &Standings, names: &Names) -> Vec<(String, i64, u64, u64)> {
+fn ranked_rows(standings: &Standings, names: &Names) -> Vec<(String, i64, u64, u64)> {
     let rows = standings.rows_after(names.texts(), 0);
     rows.map(|row| (row.player.to_owned(), row.place.score.get(), row.place.seq, row.rank))
         .collect()
@@ -87,19 +87,19 @@ fn told(standings: &Standings, names: &Names) -> Vec<(String, i64, u64, u64)> {
 
 proptest! {
     #[test]
-    fn agrees_with_a_sorted_list(rules in rules(), steps in steps(), around in -4_i64..4) {
+    fn standings_match_sorted_list_model(rules in arb_rules(), steps in arb_steps(), around in -4_i64..4) {
         let mut names = Names::default();
         let mut standings = Standings::new(scope(), &rules);
-        let mut twin = Twin::default();
+        let mut twin = Model::default();
         let mut before = Vec::new();
-        standings.keep_changes_in(&Arc::default(), LogIndex(1));
+        standings.attach_history(&Arc::default(), LogIndex(1));
         for (index, (name, step)) in (1..).zip(&steps) {
-            let player = names.number_for(name);
+            let player = names.intern(name);
             match step {
                 Some(points) => {
-                    let rank = standings.put(player, name, score(*points), LogIndex(index));
-                    twin.put(name, *points);
-                    let ranked = twin.ranked(&rules);
+                    let rank = standings.set_score(player, name, score(*points), LogIndex(index));
+                    twin.set_score(name, *points);
+                    let ranked = twin.ranked_rows(&rules);
                     let line = ranked.iter().find(|line| line.0 == *name).unwrap();
                     prop_assert_eq!(rank, line.3);
                 }
@@ -110,8 +110,8 @@ proptest! {
             }
             before.push((LogIndex(index), twin.clone()));
         }
-        let ranked = twin.ranked(&rules);
-        prop_assert_eq!(&told(&standings, &names), &ranked);
+        let ranked = twin.ranked_rows(&rules);
+        prop_assert_eq!(&ranked_rows(&standings, &names), &ranked);
         let scores = Scores::new(&standings, &names);
         for (at, (name, points, seq, rank)) in ranked.iter().enumerate() {
             let row = scores.row_of(&Player::new(name).unwrap()).unwrap();
@@ -135,7 +135,7 @@ proptest! {
             if let Some(top) = scores.top_at(index, 3) {
                 let top: Vec<_> =
                     top.iter().map(|(name, place)| ((*name).to_owned(), place.seq)).collect();
-                let ranked = twin.ranked(&rules).into_iter().take(3);
+                let ranked = twin.ranked_rows(&rules).into_iter().take(3);
                 prop_assert_eq!(top, ranked.map(|line| (line.0, line.2)).collect::<Vec<_>>());
             } else {
                 prop_assert_eq!(twin.seq, 0);
@@ -145,14 +145,14 @@ proptest! {
 
     /// Whatever the history of a ranking, its lines restore the same ranking.
     #[test]
-    fn comes_back_from_its_lines(rules in rules(), steps in steps(), more in steps()) {
+    fn standings_restored_from_rows_match_original(rules in arb_rules(), steps in arb_steps(), more in arb_steps()) {
         let mut names = Names::default();
         let mut standings = Standings::new(scope(), &rules);
         for (name, step) in &steps {
-            let player = names.number_for(name);
+            let player = names.intern(name);
             match step {
                 Some(points) => {
-                    standings.put(player, name, score(*points), LogIndex(1));
+                    standings.set_score(player, name, score(*points), LogIndex(1));
                     let metadata = (*points > 0).then(|| format!("{{\"level\":{points}}}"));
                     standings.set_metadata(player, name, metadata.as_deref());
                 }
@@ -160,30 +160,30 @@ proptest! {
             }
         }
         let mut other_names = Names::default();
-        let mut again = Restoring::new(scope(), &rules, standings.changes()).unwrap();
+        let mut again = StandingsBuilder::new(scope(), &rules, standings.change_count()).unwrap();
         for row in standings.rows_after(names.texts(), 0) {
-            again.add(&row, other_names.number_for(row.player)).unwrap();
+            again.add_row(&row, other_names.intern(row.player)).unwrap();
         }
-        let mut again = again.end().unwrap();
+        let mut again = again.finish().unwrap();
         prop_assert_eq!(again.digest(), standings.digest());
         for (name, step) in &more {
-            let (one, other) = (names.number_for(name), other_names.number_for(name));
+            let (one, other) = (names.intern(name), other_names.intern(name));
             if let Some(points) = step {
-                let rank = standings.put(one, name, score(*points), LogIndex(2));
-                prop_assert_eq!(again.put(other, name, score(*points), LogIndex(2)), rank);
+                let rank = standings.set_score(one, name, score(*points), LogIndex(2));
+                prop_assert_eq!(again.set_score(other, name, score(*points), LogIndex(2)), rank);
             } else {
                 standings.remove(one, name, LogIndex(2));
                 again.remove(other, name, LogIndex(2));
             }
             prop_assert_eq!(again.digest(), standings.digest());
         }
-        prop_assert_eq!(told(&again, &other_names), told(&standings, &names));
+        prop_assert_eq!(ranked_rows(&again, &other_names), ranked_rows(&standings, &names));
     }
 }
 
 /// All rankings share one limit.
 #[test]
-fn only_the_last_changes_are_remembered() {
+fn ranking_history_keeps_only_latest_changes() {
     const KEPT: i64 = 1 << 16;
     let mut names = Names::default();
     let mut both: [_; 2] = std::array::from_fn(|_| Standings::new(scope(), &Rules::default()));
@@ -192,35 +192,35 @@ fn only_the_last_changes_are_remembered() {
         top.map(|top| top.first().map_or(0, |(_, place)| place.score.get()))
     };
     assert_eq!(score_at(&both[0], &names, 9), None, "nothing is known");
-    let player = names.number_for("a");
+    let player = names.intern("a");
     let recent = Arc::default();
     for index in 1..=KEPT {
         for standings in &mut both {
             let by = LogIndex(index.cast_unsigned());
-            standings.keep_changes_in(&recent, by);
-            standings.put(player, "a", score(index), by);
+            standings.attach_history(&recent, by);
+            standings.set_score(player, "a", score(index), by);
         }
     }
     for standings in &mut both {
         assert_eq!(score_at(standings, &names, KEPT), Some(KEPT));
         assert_eq!(score_at(standings, &names, KEPT / 2), Some(KEPT / 2));
         assert_eq!(score_at(standings, &names, KEPT / 2 - 1), None);
-        standings.close();
+        standings.drop_history();
         assert_eq!(score_at(standings, &names, KEPT), None);
     }
 }
 
 /// Removing many players at once has the same effect as removing one after the other.
 #[test]
-fn a_large_cut_is_many_small_ones() {
+fn bulk_truncation_matches_single_removals() {
     for ranking in RANKINGS {
         let rules = Rules { ranking, ..Rules::default() };
         let mut names = Names::default();
         let mut at_once = Standings::new(scope(), &rules);
         for number in 0..5_000_i64 {
             let name = format!("player {number}");
-            let player = names.number_for(&name);
-            at_once.put(player, &name, score(number * 7_919 % 1_000), LogIndex(1));
+            let player = names.intern(&name);
+            at_once.set_score(player, &name, score(number * 7_919 % 1_000), LogIndex(1));
             at_once.set_metadata(player, &name, (number % 3 == 0).then_some("1"));
         }
         let mut step_by_step = at_once.clone();
@@ -229,11 +229,11 @@ fn a_large_cut_is_many_small_ones() {
             step_by_step.keep_best(capacity, names.texts(), LogIndex(2));
         }
         assert_eq!(at_once.digest(), step_by_step.digest());
-        let next = names.number_for("next");
+        let next = names.intern("next");
         for standings in [&mut at_once, &mut step_by_step] {
-            standings.put(next, "next", score(950), LogIndex(3));
+            standings.set_score(next, "next", score(950), LogIndex(3));
         }
         assert_eq!(at_once.digest(), step_by_step.digest());
-        assert_eq!(told(&at_once, &names), told(&step_by_step, &names));
+        assert_eq!(ranked_rows(&at_once, &names), ranked_rows(&step_by_step, &names));
     }
 }

@@ -7,26 +7,26 @@ use proptest::prelude::*;
 use super::*;
 
 /// The bytes that pass from these pieces, and the refusal.
-fn pass(pieces: Vec<Vec<u8>>) -> (io::Result<Vec<u8>>, Option<FramingError>) {
-    let mut gate = Gate::new(1024);
+fn run_filter(pieces: Vec<Vec<u8>>) -> (io::Result<Vec<u8>>, Option<FramingError>) {
+    let mut gate = FramingFilter::new(1024);
     let mut passed = Vec::new();
     for piece in pieces {
         gate.buffer().extend_from_slice(&piece);
         loop {
             let mut bytes = [0; 100];
             let mut to = ReadBuf::new(&mut bytes);
-            match gate.pass(&mut to) {
+            match gate.read_validated(&mut to) {
                 Ok(true) => passed.extend_from_slice(to.filled()),
                 Ok(false) => break,
-                Err(error) => return (Err(error), gate.refusal()),
+                Err(error) => return (Err(error), gate.framing_error()),
             }
         }
     }
-    (Ok(passed), gate.refusal())
+    (Ok(passed), gate.framing_error())
 }
 
-fn refused(bytes: &str) -> Option<FramingError> {
-    let (passed, refusal) = pass(vec![bytes.as_bytes().to_vec()]);
+fn framing_error_of(bytes: &str) -> Option<FramingError> {
+    let (passed, refusal) = run_filter(vec![bytes.as_bytes().to_vec()]);
     if refusal.is_some() {
         assert!(passed.unwrap().ends_with(REFUSED_REQUEST), "{bytes:?}");
     }
@@ -34,8 +34,10 @@ fn refused(bytes: &str) -> Option<FramingError> {
 }
 
 #[test]
-fn a_doubtful_head_is_refused_by_name() {
-    let with = |headers: &str| refused(&format!("POST / HTTP/1.1\r\nHost: a\r\n{headers}\r\n\r\n"));
+fn ambiguous_head_is_rejected_with_specific_error() {
+    let with = |headers: &str| {
+        framing_error_of(&format!("POST / HTTP/1.1\r\nHost: a\r\n{headers}\r\n\r\n"))
+    };
     assert_eq!(with("Content-Length: 0"), None);
     for (headers, refusal) in [
         ("Content-Length: 5\r\nContent-Length: 6", FramingError::RepeatedContentLength),
@@ -74,35 +76,39 @@ fn a_doubtful_head_is_refused_by_name() {
         assert_eq!(with(headers), Some(refusal), "{headers:?}");
     }
     assert_eq!(with(&"a: b\r\n".repeat(100)), Some(FramingError::TooManyHeaders));
-    let host = |host: &str| refused(&format!("GET / HTTP/1.1\r\nHost: {host}\r\n\r\n"));
+    let host = |host: &str| framing_error_of(&format!("GET / HTTP/1.1\r\nHost: {host}\r\n\r\n"));
     for valid in ["", "a", "a_b.example:80", "[::1]:80", "127.0.0.1"] {
         assert_eq!(host(valid), None, "{valid}");
     }
     for invalid in ["a b", "a/b", "u@a", "a:b", "a,b:1:2", "<a>"] {
         assert_eq!(host(invalid), Some(FramingError::InvalidHost), "{invalid}");
     }
-    assert_eq!(refused("GET / HTTP/1.1\nHost: a\n\n"), Some(FramingError::BareLineEnd));
-    assert_eq!(refused("\nGET / HTTP/1.1\r\nHost: a\r\n\r\n"), Some(FramingError::BareLineEnd));
-    assert_eq!(refused("GET / HTTP/1.1\r\n\r\n"), Some(FramingError::NotOneHost));
-    assert_eq!(refused("GET / HTTP/1.0\r\n\r\n"), None);
+    assert_eq!(framing_error_of("GET / HTTP/1.1\nHost: a\n\n"), Some(FramingError::BareLineEnd));
+    assert_eq!(
+        framing_error_of("\nGET / HTTP/1.1\r\nHost: a\r\n\r\n"),
+        Some(FramingError::BareLineEnd)
+    );
+    assert_eq!(framing_error_of("GET / HTTP/1.1\r\n\r\n"), Some(FramingError::NotOneHost));
+    assert_eq!(framing_error_of("GET / HTTP/1.0\r\n\r\n"), None);
     let old = "POST / HTTP/1.0\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\r\n";
-    assert_eq!(refused(old), Some(FramingError::ChunkedInOldVersion));
+    assert_eq!(framing_error_of(old), Some(FramingError::ChunkedInOldVersion));
     let long = format!("GET /{} HTTP/1.1\r\nHost: a\r\n\r\n", "x".repeat(1024));
-    assert_eq!(refused(&long), Some(FramingError::HeadTooLarge));
+    assert_eq!(framing_error_of(&long), Some(FramingError::HeadTooLarge));
 }
 
 #[test]
-fn nothing_passes_behind_a_refusal() {
+fn bytes_after_rejected_head_are_dropped() {
     let first = "GET /first HTTP/1.1\r\nHost: a\r\n\r\n";
     let bad = "POST /bad HTTP/1.1\r\nContent-Length: 1\r\nContent-Length: 2\r\n\r\nx";
     let smuggled = "GET /smuggled HTTP/1.1\r\nHost: a\r\n\r\n";
-    let (passed, refusal) = pass(vec![format!("{first}{bad}{smuggled}").into(), smuggled.into()]);
+    let (passed, refusal) =
+        run_filter(vec![format!("{first}{bad}{smuggled}").into(), smuggled.into()]);
     assert_eq!(refusal, Some(FramingError::RepeatedContentLength));
     assert_eq!(passed.unwrap(), [first.as_bytes(), REFUSED_REQUEST].concat());
 }
 
 #[test]
-fn a_malformed_chunked_body_ends_the_connection() {
+fn malformed_chunked_body_ends_connection() {
     for body in [
         "5\nhello\r\n0\r\n\r\n",
         "\r\n",
@@ -117,13 +123,13 @@ fn a_malformed_chunked_body_ends_the_connection() {
     ] {
         let bytes =
             format!("POST / HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\n\r\n{body}");
-        let (passed, _) = pass(vec![bytes.into_bytes()]);
+        let (passed, _) = run_filter(vec![bytes.into_bytes()]);
         assert_eq!(passed.unwrap_err().kind(), io::ErrorKind::InvalidData, "{body:?}");
     }
 }
 
 /// A request that no parser can misread.
-fn clean_request() -> impl Strategy<Value = Vec<u8>> {
+fn valid_request() -> impl Strategy<Value = Vec<u8>> {
     let chunk = (vec(any::<u8>(), 1..40), "(;[a-z]{1,5}(=[a-z]{1,5})?)?");
     let body = prop_oneof![
         Just(Vec::from("\r\n")),
@@ -151,7 +157,7 @@ fn clean_request() -> impl Strategy<Value = Vec<u8>> {
 }
 
 /// Splits the bytes at these positions (in thousandths of the length).
-fn cut(bytes: &[u8], mut places: Vec<usize>) -> Vec<Vec<u8>> {
+fn split_at_permille(bytes: &[u8], mut places: Vec<usize>) -> Vec<Vec<u8>> {
     places.sort_unstable();
     let mut pieces = Vec::new();
     let mut from = 0;
@@ -164,36 +170,36 @@ fn cut(bytes: &[u8], mut places: Vec<usize>) -> Vec<Vec<u8>> {
 
 proptest! {
     #[test]
-    fn clean_requests_pass_untouched_however_they_are_cut(
-        requests in vec(clean_request(), 0..5),
+    fn valid_requests_pass_unchanged_under_any_split(
+        requests in vec(valid_request(), 0..5),
         places in vec(0_usize..=1000, 0..12),
     ) {
         let bytes = requests.concat();
-        let (passed, refusal) = pass(cut(&bytes, places));
+        let (passed, refusal) = run_filter(split_at_permille(&bytes, places));
         prop_assert_eq!(refusal, None);
         prop_assert_eq!(passed.unwrap(), bytes);
     }
 
     #[test]
-    fn any_bytes_are_judged_the_same_however_they_are_cut(
-        prefix in clean_request(),
+    fn framing_result_is_independent_of_split(
+        prefix in valid_request(),
         bytes in vec(any::<u8>(), 0..300),
         places in vec(0_usize..=1000, 0..12),
     ) {
         let bytes = [prefix, bytes].concat();
-        let (whole, refusal) = pass(vec![bytes.clone()]);
-        let (in_pieces, refusal_in_pieces) = pass(cut(&bytes, places));
+        let (whole, refusal) = run_filter(vec![bytes.clone()]);
+        let (in_pieces, refusal_in_pieces) = run_filter(split_at_permille(&bytes, places));
         prop_assert_eq!(refusal, refusal_in_pieces);
         prop_assert_eq!(whole.ok(), in_pieces.ok());
     }
 
     #[test]
-    fn a_byte_by_byte_chunked_body_ends_where_it_ends(
-        request in clean_request(),
-        next in clean_request(),
+    fn pipelined_requests_pass_when_fed_bytewise(
+        request in valid_request(),
+        next in valid_request(),
     ) {
         let bytes = [request, next].concat();
-        let (passed, refusal) = pass(bytes.iter().map(|&byte| vec![byte]).collect());
+        let (passed, refusal) = run_filter(bytes.iter().map(|&byte| vec![byte]).collect());
         prop_assert_eq!(refusal, None);
         prop_assert_eq!(passed.unwrap(), bytes);
     }

@@ -9,13 +9,13 @@ use crate::client::Client;
 use crate::client::view::ClusterView;
 
 /// The time limit of each node, which answers from its memory.
-const PATIENCE: Duration = Duration::from_secs(2);
+const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A node whose memory has every acknowledged write, and its address. `None` unless enough nodes
 /// without their logs answer.
-pub(super) async fn last_copy(client: &Client) -> Option<(u64, NodeAddress)> {
+pub(super) async fn find_backup_source(client: &Client) -> Option<(u64, NodeAddress)> {
     let view_at = async |address: &NodeAddress| {
-        client.describe(address.as_str(), PATIENCE).await.ok().map(|(view, _)| view)
+        client.fetch_view(address.as_str(), STATUS_TIMEOUT).await.ok().map(|(view, _)| view)
     };
     let mut nodes = BTreeMap::new();
     let mut members = Vec::new();
@@ -31,21 +31,21 @@ pub(super) async fn last_copy(client: &Client) -> Option<(u64, NodeAddress)> {
         let Some(view) = view_at(&address).await else { continue };
         nodes.insert(view.node, (address, view));
     }
-    let node = choose(&nodes.values().map(|(_, view)| view).collect::<Vec<_>>())?;
+    let node = choose_source(&nodes.values().map(|(_, view)| view).collect::<Vec<_>>())?;
     nodes.remove(&node).map(|(address, _)| (node, address))
 }
 
 /// Every acknowledged write is in the logs of a majority. If half of the voters have lost their
 /// files, one of them is in each majority, and so the most up-to-date of their logs has all those
 /// writes (§5.4.1). `None` also if that holds for several clusters, because either may be meant.
-fn choose(views: &[&ClusterView]) -> Option<u64> {
+fn choose_source(views: &[&ClusterView]) -> Option<u64> {
     let mut clusters: BTreeMap<_, Vec<_>> = BTreeMap::new();
-    for &view in views.iter().filter(|view| end(view).is_some()) {
+    for &view in views.iter().filter(|view| last_log_position(view).is_some()) {
         clusters.entry((&view.cluster, &view.cluster_id)).or_default().push(view);
     }
     let mut chosen = clusters.values().filter_map(|lost| {
-        let best = lost.iter().max_by_key(|view| end(view))?;
-        let voters = best.members.iter().filter(|member| member.votes());
+        let best = lost.iter().max_by_key(|view| last_log_position(view))?;
+        let voters = best.members.iter().filter(|member| member.is_voter());
         let count =
             voters.clone().filter(|voter| lost.iter().any(|it| it.node == voter.id)).count();
         (count > 0 && 2 * count >= voters.count()).then_some(best.node)
@@ -55,7 +55,7 @@ fn choose(views: &[&ClusterView]) -> Option<u64> {
 
 /// The term and index at which a missing log ends, if the node's memory has all of it. A node that
 /// was still restoring a snapshot has acknowledged more than it can save.
-fn end(view: &ClusterView) -> Option<(u64, u64)> {
+fn last_log_position(view: &ClusterView) -> Option<(u64, u64)> {
     let missing = view.missing_log().filter(|it| it.last_index >= view.last_index)?;
     Some((missing.last_term, missing.last_index))
 }
@@ -67,7 +67,7 @@ mod tests {
     use super::*;
 
     /// Three voters, whose missing logs end at these terms and indexes.
-    fn views(ends: &[Option<(u64, u64)>]) -> Vec<ClusterView> {
+    fn voter_views(ends: &[Option<(u64, u64)>]) -> Vec<ClusterView> {
         let view = |(node, end): (u64, &Option<(u64, u64)>)| {
             let members = [1, 2, 3].map(|id| json!({ "id": id, "kind": "voter", "healthy": true }));
             let missing = end
@@ -82,44 +82,44 @@ mod tests {
         (1..).zip(ends).map(view).collect()
     }
 
-    fn among(views: &[ClusterView]) -> Option<u64> {
-        choose(&views.iter().collect::<Vec<_>>())
+    fn source_among(views: &[ClusterView]) -> Option<u64> {
+        choose_source(&views.iter().collect::<Vec<_>>())
     }
 
-    fn chosen(ends: &[Option<(u64, u64)>]) -> Option<u64> {
-        among(&views(ends))
+    fn source_for_log_ends(ends: &[Option<(u64, u64)>]) -> Option<u64> {
+        source_among(&voter_views(ends))
     }
 
     #[test]
-    fn node_of_another_cluster_with_the_same_name_does_not_count() {
-        let mut views = views(&[Some((1, 9)), Some((5, 50)), Some((1, 8))]);
+    fn same_named_foreign_cluster_node_is_not_counted() {
+        let mut views = voter_views(&[Some((1, 9)), Some((5, 50)), Some((1, 8))]);
         for (view, id) in views.iter_mut().zip(["a", "b", "a"]) {
             view.cluster_id = Some(id.to_owned());
         }
-        assert_eq!(among(&views[..2]), None);
-        assert_eq!(among(&views), Some(1));
+        assert_eq!(source_among(&views[..2]), None);
+        assert_eq!(source_among(&views), Some(1));
         views[1].members.retain(|member| member.id == 2);
-        assert_eq!(among(&views), None, "either cluster may be meant");
+        assert_eq!(source_among(&views), None, "either cluster may be meant");
     }
 
     #[test]
-    fn node_whose_restore_was_aborted_does_not_count() {
-        let mut views = views(&[Some((1, 9)), Some((1, 3)), Some((1, 20))]);
+    fn node_with_aborted_restore_is_not_counted() {
+        let mut views = voter_views(&[Some((1, 9)), Some((1, 3)), Some((1, 20))]);
         views[1].last_index = 20;
-        assert_eq!(among(&views[..2]), None);
-        assert_eq!(among(&views), Some(3));
+        assert_eq!(source_among(&views[..2]), None);
+        assert_eq!(source_among(&views), Some(3));
     }
 
     #[test]
-    fn choice_among_half_of_the_voters_is_the_most_up_to_date_log() {
-        assert_eq!(chosen(&[Some((1, 9)), Some((2, 7)), Some((2, 6))]), Some(2));
-        assert_eq!(chosen(&[Some((1, 9)), None, Some((1, 10))]), Some(3));
+    fn backup_source_is_most_up_to_date_log() {
+        assert_eq!(source_for_log_ends(&[Some((1, 9)), Some((2, 7)), Some((2, 6))]), Some(2));
+        assert_eq!(source_for_log_ends(&[Some((1, 9)), None, Some((1, 10))]), Some(3));
     }
 
     #[test]
-    fn choice_among_fewer_is_refused() {
-        assert_eq!(chosen(&[Some((1, 9))]), None);
-        assert_eq!(chosen(&[Some((1, 9)), None, None]), None);
-        assert_eq!(chosen(&[None, None, None]), None);
+    fn backup_source_needs_half_of_voters() {
+        assert_eq!(source_for_log_ends(&[Some((1, 9))]), None);
+        assert_eq!(source_for_log_ends(&[Some((1, 9)), None, None]), None);
+        assert_eq!(source_for_log_ends(&[None, None, None]), None);
     }
 }

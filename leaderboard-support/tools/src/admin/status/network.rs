@@ -1,9 +1,9 @@
 //! Members that are gone, and links between members that do not work.
 
-use crate::client::view::{ClusterView, LinkView, MemberView, printable};
+use crate::client::view::{ClusterView, LinkView, MemberView, sanitize};
 
 /// The reports of the other nodes on their links to this member, and of its leader on its answers.
-pub(super) fn faults(
+pub(super) fn link_faults(
     member: &MemberView,
     views: &[&ClusterView],
     reference: &ClusterView,
@@ -19,7 +19,7 @@ pub(super) fn faults(
     let mut found = Vec::new();
     if let Some((_, link)) = down.iter().max_by_key(|(_, link)| link.error.is_some()) {
         let why = link.error.as_ref().map(|error| format!(" ({error})")).unwrap_or_default();
-        let (from, at) = (nodes(&down), printable(&format!("{}{why}", link.address)));
+        let (from, at) = (format_node_list(&down), sanitize(&format!("{}{why}", link.address)));
         found.push(if own.is_none() && up.is_empty() {
             format!(
                 "node {id} is down or cut off: {from} cannot reach it at {at}. Start it, or check \
@@ -36,11 +36,11 @@ pub(super) fn faults(
         found.push(format!(
             "the network loses large packets: small messages of {} reach node {id}, but entries do \
              not. Check the MTU",
-            nodes(&stalled)
+            format_node_list(&stalled)
         ));
     }
     let has_told_why = own.is_some_and(|view| view.stall.is_some());
-    if found.is_empty() && !has_told_why && reference.leads() && !member.healthy {
+    if found.is_empty() && !has_told_why && reference.is_leader() && !member.healthy {
         found.push(format!(
             "node {id} does not answer its leader, or still loads its state: see its log"
         ));
@@ -49,7 +49,7 @@ pub(super) fn faults(
 }
 
 /// The nodes that have these links, as in "nodes 1, 2".
-fn nodes(links: &[(u64, &LinkView)]) -> String {
+fn format_node_list(links: &[(u64, &LinkView)]) -> String {
     let mut ids: Vec<u64> = links.iter().map(|(node, _)| *node).collect();
     ids.sort_unstable();
     let ids: Vec<String> = ids.iter().map(u64::to_string).collect();

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use leaderboard_app_http::duration::in_words;
+use leaderboard_app_http::duration::format_duration;
 
 use super::network;
-use crate::admin::members::add_command;
-use crate::admin::survey::reference;
-use crate::client::view::{ClusterView, printable};
+use crate::admin::members::format_add_command;
+use crate::admin::survey::reference_view;
+use crate::client::view::{ClusterView, sanitize};
 
 /// Clocks that differ by more than this are reported.
 const APART_MAX_SECONDS: u64 = 1;
@@ -22,12 +22,12 @@ const ROOM_BYTES: u64 = 1 << 30;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Finding {
     pub(super) text: String,
-    pub(super) kind: Kind,
+    pub(super) kind: Severity,
 }
 
 /// The effect of a finding on the exit code, and on `--wait`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Kind {
+pub(super) enum Severity {
     /// No problem, but worth knowing.
     Note,
     /// A problem that may pass: an election, or news that has not arrived yet.
@@ -38,57 +38,59 @@ pub(super) enum Kind {
     AllowsRestart,
 }
 
-impl Kind {
-    pub(super) const fn of(self, text: String) -> Finding {
+impl Severity {
+    pub(super) const fn finding(self, text: String) -> Finding {
         Finding { text, kind: self }
     }
 }
 
 /// All findings. `before` has the views of the same nodes from a moment ago.
-pub(super) fn problems(views: &[&ClusterView], before: &[&ClusterView]) -> Vec<Finding> {
+pub(super) fn diagnose(views: &[&ClusterView], before: &[&ClusterView]) -> Vec<Finding> {
     // A node that waits to be added, or whose log is missing, has no leader and no links and stands
     // still, which needs no further words. With another cluster name it could not be added.
-    let name = reference(views.iter().copied()).map(|view| &view.cluster);
+    let name = reference_view(views.iter().copied()).map(|view| &view.cluster);
     let (mut found, mut absent, mut active) = (Vec::new(), Vec::new(), Vec::new());
     for &view in views {
         if view.joining.is_some() && Some(&view.cluster) == name {
-            found.push(Kind::Temporary.of(joining(view)));
+            found.push(Severity::Temporary.finding(join_instructions(view)));
             absent.push(view.node);
-        } else if let Some(text) = missing_log(view) {
-            found.push(Kind::Lasting.of(text));
+        } else if let Some(text) = report_missing_log(view) {
+            found.push(Severity::Lasting.finding(text));
             absent.push(view.node);
         } else {
             active.push(view);
         }
     }
-    let Some(reference) = reference(active.iter().copied()) else { return found };
-    if let Some(finding) = clusters(&active) {
+    let Some(reference) = reference_view(active.iter().copied()) else { return found };
+    if let Some(finding) = report_cluster_mismatch(&active) {
         found.push(finding);
     } else {
-        found.extend(diverged(&active).map(|text| Kind::Lasting.of(text)));
-        let faults = replication(&active, reference, before, &absent);
-        found.extend(faults.into_iter().map(|text| Kind::Temporary.of(text)));
+        found.extend(report_divergence(&active).map(|text| Severity::Lasting.finding(text)));
+        let faults = report_replication(&active, reference, before, &absent);
+        found.extend(faults.into_iter().map(|text| Severity::Temporary.finding(text)));
     }
     for view in &active {
-        found.extend(disk(view).map(|text| Kind::Lasting.of(text)));
-        found.extend(damage(view));
-        found.extend(memory(view).map(|text| Kind::AllowsRestart.of(text)));
+        found.extend(report_disk_space(view).map(|text| Severity::Lasting.finding(text)));
+        found.extend(report_corruption(view));
+        found.extend(report_memory_full(view).map(|text| Severity::AllowsRestart.finding(text)));
     }
-    found.extend(versions(&active).map(|text| Kind::Note.of(text)));
-    found.extend(clocks(reference).into_iter().map(|text| Kind::Lasting.of(text)));
+    found.extend(report_version_skew(&active).map(|text| Severity::Note.finding(text)));
+    found.extend(
+        report_clock_skew(reference).into_iter().map(|text| Severity::Lasting.finding(text)),
+    );
     if reference.boards_ahead_seconds > AHEAD_MAX_SECONDS {
-        found.push(Kind::Lasting.of(format!(
+        found.push(Severity::Lasting.finding(format!(
             "the time of the boards is {} ahead because a clock was, and their days, weeks and \
              months don't advance: correct the clocks of all nodes, then run `leaderboard boards reset-time`",
-            in_words(Duration::from_secs(reference.boards_ahead_seconds))
+            format_duration(Duration::from_secs(reference.boards_ahead_seconds))
         )));
     }
     found
 }
 
 /// The commands that add a node which waits for that.
-fn joining(view: &ClusterView) -> String {
-    let (node, add) = (view.node, add_command(view.node, view.member(view.node)));
+fn join_instructions(view: &ClusterView) -> String {
+    let (node, add) = (view.node, format_add_command(view.node, view.member(view.node)));
     if view.joining.as_deref() == Some("replacement") {
         return format!(
             "node {node} is empty, and member {node} has another data directory. Put that directory \
@@ -99,7 +101,7 @@ fn joining(view: &ClusterView) -> String {
 }
 
 /// The faults that keep entries from being committed and applied on all members but the `absent` ones.
-fn replication(
+fn report_replication(
     views: &[&ClusterView],
     reference: &ClusterView,
     before: &[&ClusterView],
@@ -107,7 +109,7 @@ fn replication(
 ) -> Vec<String> {
     let (mut found, mut cut_off) = (Vec::new(), Vec::new());
     for member in reference.members.iter().filter(|member| !absent.contains(&member.id)) {
-        let faults = network::faults(member, views, reference);
+        let faults = network::link_faults(member, views, reference);
         cut_off.extend((!faults.is_empty()).then_some(member.id));
         found.extend(faults);
     }
@@ -124,27 +126,27 @@ fn replication(
         format!("node {id} leads, but is no member: a change of the members is not complete")
     }));
     for view in views {
-        found.extend(beyond_leader(view, reference, before));
-        if let Some(text) = stall(view, before) {
+        found.extend(report_ahead_of_leader(view, reference, before));
+        if let Some(text) = report_stall(view, before) {
             found.push(text);
         } else if !cut_off.contains(&view.node) {
             // Only if the cause is unknown are its effects worth telling.
             let leaderless = (is_led && view.leader.is_none()).then(|| {
                 format!("node {} has no leader, although others have one: see its log", view.node)
             });
-            let effect = members(view, reference).or(leaderless);
-            found.extend(effect.or_else(|| stands_still(view, reference, before)));
+            let effect = report_member_mismatch(view, reference).or(leaderless);
+            found.extend(effect.or_else(|| report_stalled_apply(view, reference, before)));
         }
     }
     found
 }
 
 /// A node that makes no progress, by its own verdict.
-fn stall(view: &ClusterView, before: &[&ClusterView]) -> Option<String> {
+fn report_stall(view: &ClusterView, before: &[&ClusterView]) -> Option<String> {
     let (node, commit) = (view.node, view.commit_index);
     // A node that tells no version has no verdict either.
     let was = before.iter().find(|it| it.node == node).copied().unwrap_or(view);
-    let seems_stalled = view.build.is_none() && view.leads() && commit < was.last_index;
+    let seems_stalled = view.build.is_none() && view.is_leader() && commit < was.last_index;
     let cause = match view.stall.as_deref() {
         Some("apply") => {
             return Some(format!(
@@ -159,23 +161,23 @@ fn stall(view: &ClusterView, before: &[&ClusterView]) -> Option<String> {
     Some(format!("the commit index stands still at {commit}: node {node} leads, but {cause}"))
 }
 
-fn damage(view: &ClusterView) -> Option<Finding> {
+fn report_corruption(view: &ClusterView) -> Option<Finding> {
     let (node, log) = (view.node, view.log.as_ref()?);
     if log.limping {
-        return Some(Kind::Temporary.of(format!(
+        return Some(Severity::Temporary.finding(format!(
             "node {node} has lost entries to damage on its disk: restart no node until the leader \
              has sent them again"
         )));
     }
     (log.damages > 0).then(|| {
-        Kind::Note.of(format!(
+        Severity::Note.finding(format!(
             "node {node} has found damage on its disk, which it repairs by itself: check the disk, \
              and replace it if that happens again"
         ))
     })
 }
 
-fn memory(view: &ClusterView) -> Option<String> {
+fn report_memory_full(view: &ClusterView) -> Option<String> {
     view.memory?.full.then(|| {
         format!(
             "the memory of node {} is full, so new players and boards are refused: delete some, or \
@@ -186,18 +188,18 @@ fn memory(view: &ClusterView) -> Option<String> {
 }
 
 /// Nodes that run different programs, as during an upgrade.
-fn versions(views: &[&ClusterView]) -> Option<String> {
+fn report_version_skew(views: &[&ClusterView]) -> Option<String> {
     let first = views.first()?;
     let other = views.iter().find(|view| view.build != first.build)?;
     let [one, other] = [first, other].map(|view| match &view.build {
-        Some(build) => printable(&format!("node {} runs {build}", view.node)),
+        Some(build) => sanitize(&format!("node {} runs {build}", view.node)),
         None => format!("node {} runs an older program", view.node),
     });
     Some(format!("the versions are mixed: {one}, and {other}. Finish the upgrade"))
 }
 
 /// Nodes that belong to different clusters.
-fn clusters(views: &[&ClusterView]) -> Option<Finding> {
+fn report_cluster_mismatch(views: &[&ClusterView]) -> Option<Finding> {
     let first = views.first()?;
     if let Some(other) = views.iter().find(|view| view.cluster != first.cluster) {
         let text = format!(
@@ -205,15 +207,17 @@ fn clusters(views: &[&ClusterView]) -> Option<Finding> {
              cluster with --endpoints",
             first.node, first.cluster, other.node, other.cluster
         );
-        return Some(Kind::Lasting.of(text));
+        return Some(Severity::Lasting.finding(text));
     }
     let pair = |is_odd: fn(&ClusterView, &ClusterView) -> bool| {
         views.iter().enumerate().find_map(|(at, one)| {
             views[at + 1..].iter().find(|other| is_odd(one, other)).map(|it| (one.node, it.node))
         })
     };
-    let (by_id, by_role) =
-        (pair(ClusterView::has_other_id_than), pair(|one, other| one.leads() && other.leads()));
+    let (by_id, by_role) = (
+        pair(ClusterView::cluster_id_differs),
+        pair(|one, other| one.is_leader() && other.is_leader()),
+    );
     let (one, other) = by_id.or(by_role)?;
     let sign = if by_id.is_some() { "have different cluster ids" } else { "both lead" };
     let text = format!(
@@ -223,11 +227,11 @@ fn clusters(views: &[&ClusterView]) -> Option<Finding> {
          directory, to be added with `leaderboard members add`"
     );
     // A former leader may not have heard of its successor yet.
-    Some(if by_id.is_none() { Kind::Temporary } else { Kind::Lasting }.of(text))
+    Some(if by_id.is_none() { Severity::Temporary } else { Severity::Lasting }.finding(text))
 }
 
 /// A node whose members differ from those of the reference.
-fn members(view: &ClusterView, reference: &ClusterView) -> Option<String> {
+fn report_member_mismatch(view: &ClusterView, reference: &ClusterView) -> Option<String> {
     let list = |view: &ClusterView| -> Vec<(u64, String)> {
         view.members.iter().map(|member| (member.id, member.kind.clone())).collect()
     };
@@ -249,7 +253,7 @@ fn members(view: &ClusterView, reference: &ClusterView) -> Option<String> {
 }
 
 /// States that differ although they should be equal.
-fn diverged(views: &[&ClusterView]) -> Option<String> {
+fn report_divergence(views: &[&ClusterView]) -> Option<String> {
     let is_other = |view: &&ClusterView| {
         view.diverged.is_some()
             || views.iter().any(|other| {
@@ -268,7 +272,7 @@ fn diverged(views: &[&ClusterView]) -> Option<String> {
 }
 
 /// Reports a node that applies nothing, although it lacks entries that were committed a moment ago.
-fn stands_still(
+fn report_stalled_apply(
     view: &ClusterView,
     reference: &ClusterView,
     before: &[&ClusterView],
@@ -285,7 +289,7 @@ fn stands_still(
     })
 }
 
-fn missing_log(view: &ClusterView) -> Option<String> {
+fn report_missing_log(view: &ClusterView) -> Option<String> {
     Some(format!(
         "the log of node {} is missing: {} or its directory was deleted, moved or replaced, and the \
          node acknowledges nothing. Run `leaderboard backup save FILE` before you stop any node",
@@ -297,14 +301,14 @@ fn missing_log(view: &ClusterView) -> Option<String> {
 /// Reports a node that has applied entries which its leader lacks, although a leader has all that
 /// were committed up to its term (§5.4). Nodes answer at different moments, so only an earlier
 /// answer of the node proves it.
-fn beyond_leader(
+fn report_ahead_of_leader(
     view: &ClusterView,
     leader: &ClusterView,
     before: &[&ClusterView],
 ) -> Option<String> {
     let view = before.iter().copied().find(|earlier| earlier.node == view.node).unwrap_or(view);
     let (node, applied, last) = (view.node, view.applied_index, leader.last_index);
-    (leader.leads() && view.term <= leader.term && applied > last).then(|| {
+    (leader.is_leader() && view.term <= leader.term && applied > last).then(|| {
         format!(
             "node {node} has applied {applied} entries, but the log of its leader, node {}, has only \
              {last}: their data have different origins, such as two backups. Stop node {node} before \
@@ -314,7 +318,7 @@ fn beyond_leader(
     })
 }
 
-fn disk(view: &ClusterView) -> Option<String> {
+fn report_disk_space(view: &ClusterView) -> Option<String> {
     let node = view.node;
     if view.log.as_ref().is_some_and(|log| log.space == "low") {
         return Some(format!(
@@ -327,7 +331,7 @@ fn disk(view: &ClusterView) -> Option<String> {
 }
 
 /// Clocks that differ from those of most nodes, as the reference sees them.
-fn clocks(reference: &ClusterView) -> Vec<String> {
+fn report_clock_skew(reference: &ClusterView) -> Vec<String> {
     let known = |link: &crate::client::view::LinkView| Some((link.id, link.clock_ahead_seconds?));
     let mut clocks: Vec<(u64, i64)> = reference.links.iter().filter_map(known).collect();
     clocks.retain(|(id, _)| reference.member(*id).is_some());
@@ -336,7 +340,7 @@ fn clocks(reference: &ClusterView) -> Vec<String> {
     let (other, median) = clocks[(clocks.len() - 1) / 2];
     let is_apart = |(_, ahead): &&(u64, i64)| ahead.abs_diff(median) > APART_MAX_SECONDS;
     let told = clocks.iter().filter(is_apart).map(|(node, ahead)| {
-        let span = in_words(Duration::from_secs(ahead.abs_diff(median)));
+        let span = format_duration(Duration::from_secs(ahead.abs_diff(median)));
         if clocks.len() == 2 {
             return format!(
                 "the clocks of nodes {node} and {other} are {span} apart: correct the wrong one \

@@ -26,7 +26,7 @@ struct Player {
 
 /// The number of scores of each player before a read of the board; `None` for players who wait for
 /// an answer.
-pub(super) type Before = Vec<Option<u64>>;
+pub(super) type ReadBaseline = Vec<Option<u64>>;
 
 #[derive(Debug)]
 pub(super) struct Tally {
@@ -63,7 +63,7 @@ impl Tally {
     }
 
     /// Starts the counts from zero, but keeps the expected score of each player.
-    pub(super) fn begin(&mut self, now: Instant) {
+    pub(super) fn reset_counts(&mut self, now: Instant) {
         let players = std::mem::take(&mut self.players);
         let free = std::mem::take(&mut self.free);
         *self = Self { players, free, is_on: true, ..Self::new(0, now) };
@@ -76,7 +76,7 @@ impl Tally {
     }
 
     /// Takes a player who may get a score now.
-    pub(super) fn take(&mut self) -> Option<usize> {
+    pub(super) fn take_idle_player(&mut self) -> Option<usize> {
         let player = self.free.pop_front()?;
         let taken = &mut self.players[player];
         taken.begun += 1;
@@ -85,37 +85,37 @@ impl Tally {
     }
 
     /// Counts the acknowledged score of this player.
-    pub(super) fn acknowledged(&mut self, player: usize, now: Instant) {
+    pub(super) fn record_ack(&mut self, player: usize, now: Instant) {
         let player = &mut self.players[player];
         player.points = player.points.map(|points| points + 1);
         player.waits = false;
         self.acknowledged += 1;
         self.longest = self.longest_gap(now);
         self.last = self.is_on.then_some(now);
-        self.pass(now);
+        self.advance_histogram(now);
         if let Some(bar) = self.bars.back_mut() {
             *bar += 1;
         }
     }
 
     /// Whether each acknowledged score has been seen on the board.
-    pub(super) fn is_settled(&self) -> bool {
+    pub(super) fn is_fully_verified(&self) -> bool {
         self.free.len() == self.players.len()
     }
 
-    /// Like [`Self::is_settled`], but ignores scores that were never answered.
-    pub(super) fn is_compared(&self) -> bool {
+    /// Like [`Self::is_fully_verified`], but ignores scores that were never answered.
+    pub(super) fn are_acks_verified(&self) -> bool {
         self.players.iter().all(|player| player.waits || player.is_free)
     }
 
     /// The state to record before the board is read.
-    pub(super) fn look(&self) -> Before {
+    pub(super) fn baseline(&self) -> ReadBaseline {
         self.players.iter().map(|player| (!player.waits).then_some(player.begun)).collect()
     }
 
     /// Compares the expected scores with the board, which was read after `before` was recorded. It
     /// skips players who have had a score since then, because the board may have it or not.
-    pub(super) fn compare(&mut self, before: &Before, board: &[i64]) {
+    pub(super) fn compare(&mut self, before: &ReadBaseline, board: &[i64]) {
         for (at, (player, has)) in self.players.iter_mut().zip(board).enumerate() {
             if player.waits || before[at] != Some(player.begun) {
                 continue;
@@ -132,27 +132,27 @@ impl Tally {
     }
 
     /// The time since the last acknowledgement, while scores are written.
-    pub(super) fn gap(&self, now: Instant) -> Duration {
+    pub(super) fn current_gap(&self, now: Instant) -> Duration {
         self.last.map_or(Duration::ZERO, |last| now.duration_since(last))
     }
 
     pub(super) fn longest_gap(&self, now: Instant) -> Duration {
-        self.longest.max(self.gap(now))
+        self.longest.max(self.current_gap(now))
     }
 
     /// The acknowledgements of the last half minute, in bars of half a second, the newest last,
     /// without the current bar.
-    pub(super) fn bars(&mut self, now: Instant) -> Vec<u32> {
-        self.pass(now);
+    pub(super) fn ack_histogram(&mut self, now: Instant) -> Vec<u32> {
+        self.advance_histogram(now);
         self.bars.iter().take(BARS - 1).copied().collect()
     }
 
     /// The acknowledgements of the last whole second.
-    pub(super) fn per_second(&mut self, now: Instant) -> u32 {
-        self.bars(now).iter().rev().take(2).sum()
+    pub(super) fn acks_per_second(&mut self, now: Instant) -> u32 {
+        self.ack_histogram(now).iter().rev().take(2).sum()
     }
 
-    fn pass(&mut self, now: Instant) {
+    fn advance_histogram(&mut self, now: Instant) {
         let passed = now.duration_since(self.since).as_millis() / BAR.as_millis();
         let new = usize::try_from(passed.saturating_sub(self.passed)).unwrap_or(BARS).min(BARS);
         self.bars.drain(..new);
@@ -166,91 +166,91 @@ mod tests {
     use super::*;
 
     /// Two players, of whom the first has four points from earlier.
-    fn tally(now: Instant) -> Tally {
+    fn two_player_tally(now: Instant) -> Tally {
         let mut tally = Tally::new(2, now);
-        tally.begin(now);
-        assert_eq!(tally.take(), None, "nothing is known of the board");
-        let before = tally.look();
+        tally.reset_counts(now);
+        assert_eq!(tally.take_idle_player(), None, "nothing is known of the board");
+        let before = tally.baseline();
         tally.compare(&before, &[4, 0]);
-        assert!(tally.is_settled());
+        assert!(tally.is_fully_verified());
         tally
     }
 
-    fn wrong(tally: &Tally) -> [u64; 2] {
+    fn lost_and_doubled(tally: &Tally) -> [u64; 2] {
         [tally.lost, tally.doubled]
     }
 
     #[test]
-    fn what_is_missing_and_what_is_there_twice_is_counted_once() {
+    fn lost_and_doubled_scores_are_counted_once() {
         let now = Instant::now();
         for (board, found) in [([5, 1], [0, 0]), ([4, 1], [1, 0]), ([6, 0], [1, 1])] {
-            let mut tally = tally(now);
+            let mut tally = two_player_tally(now);
             for player in [0, 1] {
-                assert_eq!(tally.take(), Some(player));
-                tally.acknowledged(player, now);
+                assert_eq!(tally.take_idle_player(), Some(player));
+                tally.record_ack(player, now);
             }
-            assert_eq!(tally.take(), None, "the board has to be read first");
+            assert_eq!(tally.take_idle_player(), None, "the board has to be read first");
             for _ in 0..2 {
-                let before = tally.look();
+                let before = tally.baseline();
                 tally.compare(&before, &board);
-                assert_eq!(wrong(&tally), found, "{board:?}");
+                assert_eq!(lost_and_doubled(&tally), found, "{board:?}");
             }
-            assert_eq!((tally.acknowledged, tally.take()), (2, Some(0)));
+            assert_eq!((tally.acknowledged, tally.take_idle_player()), (2, Some(0)));
         }
     }
 
     #[test]
-    fn a_score_that_goes_later_is_lost_too() {
+    fn score_that_disappears_later_counts_as_lost() {
         let now = Instant::now();
-        let mut tally = tally(now);
-        let before = tally.look();
+        let mut tally = two_player_tally(now);
+        let before = tally.baseline();
         tally.compare(&before, &[3, 0]);
-        assert_eq!(wrong(&tally), [1, 0]);
+        assert_eq!(lost_and_doubled(&tally), [1, 0]);
     }
 
     #[test]
-    fn a_board_that_was_read_meanwhile_proves_nothing() {
+    fn board_read_concurrent_with_write_is_ignored() {
         let now = Instant::now();
-        let mut tally = tally(now);
-        let before = tally.look();
-        tally.take();
+        let mut tally = two_player_tally(now);
+        let before = tally.baseline();
+        tally.take_idle_player();
         tally.compare(&before, &[5, 0]); // The board has the score, but its answer is late.
-        let before = tally.look();
-        tally.acknowledged(0, now);
+        let before = tally.baseline();
+        tally.record_ack(0, now);
         tally.compare(&before, &[4, 0]); // The board was read before the score counted.
-        assert_eq!(wrong(&tally), [0, 0]);
-        assert!(!tally.is_settled());
+        assert_eq!(lost_and_doubled(&tally), [0, 0]);
+        assert!(!tally.is_fully_verified());
     }
 
     #[test]
-    fn gaps_are_between_acknowledgements_and_not_while_nobody_writes() {
+    fn ack_gap_excludes_paused_time() {
         let start = Instant::now();
         let at = |milliseconds| start + Duration::from_millis(milliseconds);
-        let mut tally = tally(start);
-        tally.acknowledged(0, at(1000));
-        tally.acknowledged(1, at(1200));
+        let mut tally = two_player_tally(start);
+        tally.record_ack(0, at(1000));
+        tally.record_ack(1, at(1200));
         assert_eq!(tally.longest_gap(at(1300)).as_millis(), 200);
         assert_eq!(tally.longest_gap(at(1700)).as_millis(), 500, "it goes on");
         tally.pause(at(1700));
-        tally.acknowledged(0, at(1800)); // This score was begun before the pause.
+        tally.record_ack(0, at(1800)); // This score was begun before the pause.
         assert_eq!(tally.longest_gap(at(9000)).as_millis(), 500);
-        assert_eq!(tally.gap(at(9000)), Duration::ZERO);
-        tally.begin(at(9000));
+        assert_eq!(tally.current_gap(at(9000)), Duration::ZERO);
+        tally.reset_counts(at(9000));
         assert_eq!(tally.longest_gap(at(9000)), Duration::ZERO);
     }
 
     #[test]
-    fn bars_pass() {
+    fn ack_histogram_slides_with_time() {
         let start = Instant::now();
         let at = |milliseconds| start + Duration::from_millis(milliseconds);
-        let mut tally = tally(start);
+        let mut tally = two_player_tally(start);
         for time in [100, 200, 700] {
-            tally.acknowledged(0, at(time));
+            tally.record_ack(0, at(time));
         }
-        assert_eq!(tally.per_second(at(900)), 2, "the last bar still grows");
-        assert_eq!(tally.per_second(at(1100)), 3);
-        let bars = tally.bars(at(1600));
+        assert_eq!(tally.acks_per_second(at(900)), 2, "the last bar still grows");
+        assert_eq!(tally.acks_per_second(at(1100)), 3);
+        let bars = tally.ack_histogram(at(1600));
         assert_eq!((bars.len(), &bars[BARS - 4..]), (BARS - 1, &[2, 1, 0][..]));
-        assert_eq!(tally.bars(at(3_600_000)), [0; BARS - 1]);
+        assert_eq!(tally.ack_histogram(at(3_600_000)), [0; BARS - 1]);
     }
 }

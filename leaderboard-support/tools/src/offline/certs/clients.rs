@@ -12,7 +12,11 @@ use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 
 /// Checks that the certificate is valid for these names, for a client that trusts this authority.
-pub(super) fn check(ca: &Path, certificate: &Path, names: &[String]) -> Result<(), TlsError> {
+pub(super) fn verify_as_client(
+    ca: &Path,
+    certificate: &Path,
+    names: &[String],
+) -> Result<(), TlsError> {
     let unusable = |file: &Path, why: &dyn Display| TlsError::Unusable {
         file: file.to_owned(),
         why: why.to_string(),

@@ -19,7 +19,7 @@ fn args(out: &Path, nodes: &[u64]) -> CertsArgs {
     }
 }
 
-fn names(dir: &Path) -> Vec<String> {
+fn file_names(dir: &Path) -> Vec<String> {
     let entries = fs::read_dir(dir).unwrap();
     let mut names: Vec<String> =
         entries.map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect();
@@ -28,7 +28,7 @@ fn names(dir: &Path) -> Vec<String> {
 }
 
 #[test]
-fn an_authority_and_nodes_that_can_start_with_it() {
+fn new_ca_issues_usable_node_certificates() {
     let dir = tempfile::tempdir().unwrap();
     let out = dir.path().join("a/certs");
     let words = run(&args(&out, &[1, 2, 2])).unwrap();
@@ -36,7 +36,7 @@ fn an_authority_and_nodes_that_can_start_with_it() {
     assert_eq!(words.matches("--tls-cert").count(), 2, "{words}");
     assert!(words.contains("n2.key"), "{words}");
     let all = ["ca.key", "ca.pem", "n1.key", "n1.pem", "n2.key", "n2.pem"];
-    assert_eq!(names(&out), all);
+    assert_eq!(file_names(&out), all);
     for name in all {
         let mode = fs::metadata(out.join(name)).unwrap().permissions().mode() & 0o777;
         let is_key = name.ends_with(".key");
@@ -50,27 +50,28 @@ fn an_authority_and_nodes_that_can_start_with_it() {
 }
 
 #[test]
-fn no_certificate_outlives_its_authority() {
+fn certificate_expiry_is_capped_by_ca() {
     let dir = tempfile::tempdir().unwrap();
     make(&args(dir.path(), &[1])).unwrap();
-    let (mut authority, _) = Authority::open(dir.path(), "prod", &mut Drafts::default()).unwrap();
+    let (mut authority, _) =
+        Authority::open(dir.path(), "prod", &mut StagedFiles::default()).unwrap();
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs();
     assert!((now + 1..u64::MAX).contains(&authority.expires));
     authority.expires = now + 1000;
     let file = dir.path().join("short.pem");
-    fs::write(&file, authority.certify(id(1), 90).unwrap().0).unwrap();
-    assert_eq!(expiry_of(&file), now + 1000);
+    fs::write(&file, authority.issue_node_cert(id(1), 90).unwrap().0).unwrap();
+    assert_eq!(read_expiry(&file), now + 1000);
 }
 
 #[test]
-fn nothing_is_overwritten_unless_it_is_asked_for() {
+fn existing_files_are_overwritten_only_with_renew() {
     let dir = tempfile::tempdir().unwrap();
     let read = |name: &str| fs::read_to_string(dir.path().join(name)).unwrap();
     make(&args(dir.path(), &[1])).unwrap();
     let before = ["ca.pem", "ca.key", "n1.pem", "n1.key"].map(read);
     let error = make(&args(dir.path(), &[2, 1])).unwrap_err();
     assert!(matches!(&error, CertsError::Exists(file) if file.ends_with("n1.pem")), "{error}");
-    assert_eq!(names(dir.path()).len(), 4, "not even node 2");
+    assert_eq!(file_names(dir.path()).len(), 4, "not even node 2");
     // Another node, by the same authority.
     let words = run(&args(dir.path(), &[2])).unwrap();
     assert!(words.contains("already existed"), "{words}");
@@ -81,20 +82,20 @@ fn nothing_is_overwritten_unless_it_is_asked_for() {
     assert_eq!(["ca.pem", "ca.key"].map(read), before[..2]);
     assert!(["n1.pem", "n1.key"].map(read).iter().zip(&before[2..]).all(|(new, old)| new != old));
     files(dir.path(), id(1)).check("prod", id(1)).unwrap();
-    assert_eq!(names(dir.path()).len(), 6);
+    assert_eq!(file_names(dir.path()).len(), 6);
 }
 
 #[test]
-fn an_authority_that_cannot_sign_for_the_cluster_leaves_everything_as_it_is() {
+fn unusable_ca_leaves_files_unchanged() {
     let dir = tempfile::tempdir().unwrap();
     let ours = dir.path().join("ours");
     make(&args(&ours, &[1])).unwrap();
-    let before = names(&ours);
+    let before = file_names(&ours);
     let mut other = args(&ours, &[2]);
     other.cluster = "test".into();
     let error = make(&other).unwrap_err();
     assert!(error.to_string().contains("that of the cluster \"test\""), "{error}");
-    assert_eq!(names(&ours), before);
+    assert_eq!(file_names(&ours), before);
     // The key of another authority.
     let theirs = dir.path().join("theirs");
     make(&args(&theirs, &[1])).unwrap();
@@ -106,32 +107,32 @@ fn an_authority_that_cannot_sign_for_the_cluster_leaves_everything_as_it_is() {
     fs::remove_file(ours.join("ca.key")).unwrap();
     let error = make(&args(&ours, &[2])).unwrap_err();
     assert!(error.to_string().contains("ca.key is missing"), "{error}");
-    assert_eq!(names(&ours), ["ca.pem", "n1.key", "n1.pem"]);
+    assert_eq!(file_names(&ours), ["ca.pem", "n1.key", "n1.pem"]);
 }
 
 #[test]
-fn a_cluster_whose_name_no_certificate_can_hold_is_refused() {
+fn invalid_cluster_name_is_rejected() {
     let dir = tempfile::tempdir().unwrap();
     let mut wrong = args(dir.path(), &[1]);
     wrong.cluster = "Our Cluster".into();
     assert!(matches!(make(&wrong), Err(CertsError::Name(_))));
-    assert!(names(dir.path()).is_empty());
+    assert!(file_names(dir.path()).is_empty());
 }
 
 #[test]
-fn clients_are_shown_a_certificate_that_is_none_of_a_node() {
+fn http_certificate_is_valid_for_clients_only() {
     let dir = tempfile::tempdir().unwrap();
     let http = vec!["game.example".to_owned(), "127.0.0.1".to_owned()];
     let words = run(&CertsArgs { http: http.clone(), ..args(dir.path(), &[]) }).unwrap();
     assert!(words.contains("--http-tls-cert") && words.contains("https://game.example"), "{words}");
-    assert_eq!(names(dir.path()), ["ca.key", "ca.pem", "http.key", "http.pem"]);
+    assert_eq!(file_names(dir.path()), ["ca.key", "ca.pem", "http.key", "http.pem"]);
     let CertificateFiles { certificate, key } = http_files(dir.path());
-    clients::check(&ca(dir.path()), &certificate, &http).unwrap();
+    clients::verify_as_client(&ca_cert_path(dir.path()), &certificate, &http).unwrap();
     let other = ["other.example".to_owned()];
-    assert!(clients::check(&ca(dir.path()), &certificate, &other).is_err());
-    let as_node = TlsFiles { ca: ca(dir.path()), certificate, key };
+    assert!(clients::verify_as_client(&ca_cert_path(dir.path()), &certificate, &other).is_err());
+    let as_node = TlsFiles { ca: ca_cert_path(dir.path()), certificate, key };
     assert!(as_node.check("prod", id(1)).is_err());
     let again = make(&CertsArgs { http, ..args(dir.path(), &[1]) }).unwrap_err();
     assert!(matches!(&again, CertsError::Exists(file) if file.ends_with("http.pem")), "{again}");
-    assert_eq!(names(dir.path()).len(), 4);
+    assert_eq!(file_names(dir.path()).len(), 4);
 }

@@ -9,7 +9,7 @@ use leaderboard_app_state::rules::Rules;
 use serde::Serialize;
 
 use super::text;
-use crate::output::table::time;
+use crate::output::table::format_timestamp;
 
 /// How many bytes of a command that cannot be read are shown to people.
 const UNKNOWN_BYTES_SHOWN: usize = 16;
@@ -17,13 +17,13 @@ const UNKNOWN_BYTES_SHOWN: usize = 16;
 const SCORES_SHOWN: usize = 3;
 
 /// A command in one line: its kind, what it is about, and its key.
-pub(super) fn line(bytes: &[u8]) -> String {
-    match CommandField::of(bytes) {
-        Ok(command) => command.line(),
+pub(super) fn format_command(bytes: &[u8]) -> String {
+    match CommandField::decode(bytes) {
+        Ok(command) => command.to_line(),
         Err(error) => {
             let shown = &bytes[..bytes.len().min(UNKNOWN_BYTES_SHOWN)];
             let more = if shown.len() < bytes.len() { "…" } else { "" };
-            let length = text::count(bytes.len() as u64, "byte");
+            let length = text::pluralize(bytes.len() as u64, "byte");
             format!("0x{}{more} ({length}: {error})", text::hex(shown))
         }
     }
@@ -103,7 +103,7 @@ pub(super) struct ScoreField {
 }
 
 impl CommandField {
-    pub(super) fn of(bytes: &[u8]) -> Result<Self, DecodeError> {
+    pub(super) fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
         if let Some(TrimKeys { through, count }) = TrimKeys::decode(bytes).transpose()? {
             return Ok(Self::TrimKeys { through: through.0, count });
         }
@@ -166,30 +166,35 @@ impl CommandField {
         })
     }
 
-    fn line(&self) -> String {
+    fn to_line(&self) -> String {
         let (what, key) = match self {
             Self::AddVote { board, player, delta, key } => {
-                let (board, player) = (text::word(board), text::word(player));
+                let (board, player) = (text::quote_if_needed(board), text::quote_if_needed(player));
                 (format!("add_vote {board} {player} {delta:+}"), key)
             }
             Self::Submit { board, season, scores, key } => {
                 let shown = scores.iter().take(SCORES_SHOWN);
-                let shown: Vec<String> =
-                    shown.map(|it| format!("{} {}", text::word(&it.player), it.score)).collect();
+                let shown: Vec<String> = shown
+                    .map(|it| format!("{} {}", text::quote_if_needed(&it.player), it.score))
+                    .collect();
                 let more = match scores.len().saturating_sub(SCORES_SHOWN) {
                     0 => String::new(),
                     more => format!(" and {more} more"),
                 };
-                let (board, season) = (text::word(board), in_season(season.as_deref()));
+                let (board, season) =
+                    (text::quote_if_needed(board), season_suffix(season.as_deref()));
                 (format!("submit {board} {}{more}{season}", shown.join(", ")), key)
             }
-            Self::SetBoard { board, key, .. } => (format!("set_board {}", text::word(board)), key),
+            Self::SetBoard { board, key, .. } => {
+                (format!("set_board {}", text::quote_if_needed(board)), key)
+            }
             Self::DeleteBoard { board, key } => {
-                (format!("delete_board {}", text::word(board)), key)
+                (format!("delete_board {}", text::quote_if_needed(board)), key)
             }
             Self::RemovePlayer { board, player, key } => {
-                let board = board.as_deref().map_or("(all boards)".to_owned(), text::word);
-                (format!("remove_player {board} {}", text::word(player)), key)
+                let board =
+                    board.as_deref().map_or("(all boards)".to_owned(), text::quote_if_needed);
+                (format!("remove_player {board} {}", text::quote_if_needed(player)), key)
             }
             Self::Turn => ("turn seasons".to_owned(), &None),
             Self::TrimKeys { through, .. } => (format!("trim keys through {through}"), &None),
@@ -199,27 +204,36 @@ impl CommandField {
             }
             Self::SetTime { now_ms, back } => {
                 let back = if *back { " back" } else { "" };
-                (format!("set the time{back} to {}", time(*now_ms)), &None)
+                (format!("set the time{back} to {}", format_timestamp(*now_ms)), &None)
             }
             Self::SetScore { board, season, score: ScoreField { player, score, .. }, key } => {
-                let (board, season) = (text::word(board), in_season(season.as_deref()));
-                (format!("set_score {board} {} {score}{season}", text::word(player)), key)
+                let (board, season) =
+                    (text::quote_if_needed(board), season_suffix(season.as_deref()));
+                (
+                    format!("set_score {board} {} {score}{season}", text::quote_if_needed(player)),
+                    key,
+                )
             }
-            Self::RenamePlayer { player, to, key } => {
-                (format!("rename_player {} to {}", text::word(player), text::word(to)), key)
-            }
+            Self::RenamePlayer { player, to, key } => (
+                format!(
+                    "rename_player {} to {}",
+                    text::quote_if_needed(player),
+                    text::quote_if_needed(to)
+                ),
+                key,
+            ),
             Self::RemoveFromSeason { board, season, player, key } => {
-                let (board, season) = (text::word(board), in_season(Some(season)));
-                (format!("remove_player {board} {}{season}", text::word(player)), key)
+                let (board, season) = (text::quote_if_needed(board), season_suffix(Some(season)));
+                (format!("remove_player {board} {}{season}", text::quote_if_needed(player)), key)
             }
         };
-        let key = key.as_deref().map(|key| format!("  key={}", text::word(key)));
+        let key = key.as_deref().map(|key| format!("  key={}", text::quote_if_needed(key)));
         format!("{what}{}", key.unwrap_or_default())
     }
 }
 
-fn in_season(season: Option<&str>) -> String {
-    season.map(|season| format!("  season={}", text::word(season))).unwrap_or_default()
+fn season_suffix(season: Option<&str>) -> String {
+    season.map(|season| format!("  season={}", text::quote_if_needed(season))).unwrap_or_default()
 }
 
 impl From<Submission<'_>> for ScoreField {

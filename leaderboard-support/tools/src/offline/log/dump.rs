@@ -12,7 +12,7 @@ use raft_wal::inspect::{
 use serde::Serialize;
 
 use super::records::{self, MembersField, RecordLine};
-use super::{DumpArgs, LogError, Output, Printer, holds_no_log, open, text};
+use super::{DumpArgs, LogError, Output, Printer, no_log_error, open_inspector, text};
 use crate::exit::REFUSED_FOR_SAFETY;
 
 /// Runs the command; returns the exit code.
@@ -21,9 +21,9 @@ pub(super) fn run<W: Write>(args: &DumpArgs, out: &mut Printer<W>) -> Result<u8,
     if from > to {
         return Err(LogError::EmptyRange { from: *from, to: *to });
     }
-    let inspector = open(dir)?;
+    let inspector = open_inspector(dir)?;
     let identity = match inspector.identity() {
-        Ok(None) => return Err(holds_no_log(dir)),
+        Ok(None) => return Err(no_log_error(dir)),
         Ok(Some(identity)) => Ok(identity),
         // The contents of the segments can be shown nevertheless.
         Err(error @ OpenError::Corrupt { .. }) => Err(error),
@@ -38,11 +38,11 @@ pub(super) fn run<W: Write>(args: &DumpArgs, out: &mut Printer<W>) -> Result<u8,
         records: !segments,
         damaged: false,
     };
-    dump.directory(&identity)?;
+    dump.print_identity(&identity)?;
     if everything {
-        dump.snapshots(&inspector)?;
+        dump.print_snapshots(&inspector)?;
     }
-    dump.segments(&inspector)?;
+    dump.print_segments(&inspector)?;
     Ok(if dump.damaged { REFUSED_FOR_SAFETY } else { 0 })
 }
 
@@ -57,7 +57,10 @@ struct Dump<'a, W> {
 }
 
 impl<W: Write> Dump<'_, W> {
-    fn directory(&mut self, identity: &Result<IdentitySummary, OpenError>) -> Result<(), LogError> {
+    fn print_identity(
+        &mut self,
+        identity: &Result<IdentitySummary, OpenError>,
+    ) -> Result<(), LogError> {
         match identity {
             Ok(IdentitySummary { identity, intact, format_version, .. }) => {
                 self.damaged |= !intact;
@@ -80,11 +83,11 @@ impl<W: Write> Dump<'_, W> {
                 }
                 Ok(())
             }
-            Err(error) => self.damage("the directory", 0, &error.to_string()),
+            Err(error) => self.print_damage("the directory", 0, &error.to_string()),
         }
     }
 
-    fn damage(&mut self, file: &str, offset: u64, what: &str) -> Result<(), LogError> {
+    fn print_damage(&mut self, file: &str, offset: u64, what: &str) -> Result<(), LogError> {
         self.damaged = true;
         if self.json {
             return Ok(self.out.json(&JsonLine::Damage { file, offset, what })?);
@@ -94,28 +97,28 @@ impl<W: Write> Dump<'_, W> {
         Ok(self.out.paragraph("!", 2, &damage, usize::MAX)?)
     }
 
-    fn snapshots(&mut self, inspector: &Inspector) -> Result<(), LogError> {
+    fn print_snapshots(&mut self, inspector: &Inspector) -> Result<(), LogError> {
         for snapshot in inspector.snapshots()?.iter().rev() {
             let DescribedSnapshot { name, content, .. } = snapshot;
             match content {
                 Ok(snapshot) if self.json => {
-                    self.out.json(&JsonLine::of_snapshot(name, snapshot))?;
+                    self.out.json(&JsonLine::from_snapshot(name, snapshot))?;
                 }
                 Ok(Snapshot { base, length, digest }) => {
                     let (position, members) = (base.position, &base.membership);
                     self.out.line("")?;
                     self.out.line(name)?;
-                    self.out.short_line(&format!(
+                    self.out.truncated_line(&format!(
                         "  snapshot={position}/{length}  members {members}  digest {digest:032x}"
                     ))?;
                 }
-                Err(what) => self.damage(name, 0, what)?,
+                Err(what) => self.print_damage(name, 0, what)?,
             }
         }
         Ok(())
     }
 
-    fn segments(&mut self, inspector: &Inspector) -> Result<(), LogError> {
+    fn print_segments(&mut self, inspector: &Inspector) -> Result<(), LogError> {
         let segments = inspector.segments()?;
         for replaced in segments.replaced() {
             if self.json {
@@ -126,34 +129,34 @@ impl<W: Write> Dump<'_, W> {
             }
         }
         for segment in segments {
-            self.segment(segment?)?;
+            self.print_segment(segment?)?;
         }
         Ok(())
     }
 
-    fn segment(&mut self, content: SegmentContent) -> Result<(), LogError> {
+    fn print_segment(&mut self, content: SegmentContent) -> Result<(), LogError> {
         let summary = content.summary.clone();
         let ended_badly = summary.damage.is_some() || summary.torn_bytes > 0;
         let mut introduced = false;
         if self.everything || ended_badly {
-            self.introduce(&summary)?;
+            self.print_segment_header(&summary)?;
             introduced = true;
         }
         if self.records {
             for record in content.into_records() {
-                if !self.is_wanted(&record) {
+                if !self.is_selected(&record) {
                     continue;
                 }
                 if !introduced {
-                    self.introduce(&summary)?;
+                    self.print_segment_header(&summary)?;
                     introduced = true;
                 }
-                self.record(&summary.name, record)?;
+                self.print_record(&summary.name, record)?;
             }
             if let Some(next) = summary.sealed_for.filter(|_| self.everything) {
                 let (offset, group) = (summary.data_end, raft_core::GroupId::default());
                 let seal = LocatedRecord { offset, group, record: Record::Seal(next) };
-                self.record(&summary.name, seal)?;
+                self.print_record(&summary.name, seal)?;
             }
         }
         if summary.torn_bytes > 0 {
@@ -168,32 +171,32 @@ impl<W: Write> Dump<'_, W> {
             }
         }
         if let Some(damage) = &summary.damage {
-            self.damage(&damage.file, damage.offset, &damage.what)?;
+            self.print_damage(&damage.file, damage.offset, &damage.what)?;
         }
         Ok(())
     }
 
-    fn is_wanted(&self, located: &LocatedRecord) -> bool {
-        let index = records::index(&located.record);
+    fn is_selected(&self, located: &LocatedRecord) -> bool {
+        let index = records::record_index(&located.record);
         self.everything || index.is_some_and(|index| self.range.contains(&index.0))
     }
 
-    fn introduce(&mut self, summary: &SegmentSummary) -> Result<(), LogError> {
+    fn print_segment_header(&mut self, summary: &SegmentSummary) -> Result<(), LogError> {
         self.damaged |= summary.header_copies < 2;
         if self.json {
-            return Ok(self.out.json(&JsonLine::of_segment(summary))?);
+            return Ok(self.out.json(&JsonLine::from_segment(summary))?);
         }
         let SegmentSummary { name, base, records, batches, .. } = summary;
         self.out.line("")?;
-        self.out.line(&format!("{name}  {}", state_of(summary)))?;
+        self.out.line(&format!("{name}  {}", segment_state(summary)))?;
         if summary.header_copies == 0 {
             return Ok(());
         }
-        let records = text::count(*records, "record");
+        let records = text::pluralize(*records, "record");
         let batches =
             if *batches == 1 { "1 batch".to_owned() } else { format!("{batches} batches") };
         let vote = Record::HardState(summary.hard_state);
-        self.out.short_line(&format!(
+        self.out.truncated_line(&format!(
             "  begins after index {}, term {}, with {vote}: {records} in {batches}",
             base.index, base.term
         ))?;
@@ -203,16 +206,16 @@ impl<W: Write> Dump<'_, W> {
         Ok(())
     }
 
-    fn record(&mut self, segment: &str, located: LocatedRecord) -> Result<(), LogError> {
+    fn print_record(&mut self, segment: &str, located: LocatedRecord) -> Result<(), LogError> {
         if self.json {
-            return Ok(self.out.json(&RecordLine::of(segment, located))?);
+            return Ok(self.out.json(&RecordLine::from_record(segment, located))?);
         }
-        Ok(self.out.short_line(&records::line(&located))?)
+        Ok(self.out.truncated_line(&records::format_record(&located))?)
     }
 }
 
 /// A segment's state in one word.
-pub(super) fn state_of(summary: &SegmentSummary) -> &'static str {
+pub(super) fn segment_state(summary: &SegmentSummary) -> &'static str {
     match summary {
         SegmentSummary { damage: Some(_), .. } => "damaged",
         SegmentSummary { torn_bytes: 1.., .. } => "torn",
@@ -266,7 +269,7 @@ enum JsonLine<'a> {
 }
 
 impl<'a> JsonLine<'a> {
-    fn of_snapshot(file: &'a str, snapshot: &Snapshot) -> Self {
+    fn from_snapshot(file: &'a str, snapshot: &Snapshot) -> Self {
         let Snapshot { base, length, digest } = snapshot;
         Self::Snapshot {
             file,
@@ -274,15 +277,15 @@ impl<'a> JsonLine<'a> {
             term: base.position.term.0,
             bytes: *length,
             digest: format!("{digest:032x}"),
-            members: MembersField::of(&base.membership),
+            members: MembersField::from_membership(&base.membership),
         }
     }
 
-    fn of_segment(summary: &'a SegmentSummary) -> Self {
+    fn from_segment(summary: &'a SegmentSummary) -> Self {
         Self::Segment {
             segment: &summary.name,
             id: summary.id,
-            state: state_of(summary),
+            state: segment_state(summary),
             base_index: summary.base.index.0,
             base_term: summary.base.term.0,
             header_copies: summary.header_copies,

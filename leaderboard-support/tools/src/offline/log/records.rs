@@ -6,10 +6,10 @@ use serde::Serialize;
 
 use super::commands::{self, CommandField};
 use super::text;
-use crate::output::table::time;
+use crate::output::table::format_timestamp;
 
 /// The index that a record is about; `None` for votes and seals.
-pub(super) fn index(record: &Record) -> Option<LogIndex> {
+pub(super) fn record_index(record: &Record) -> Option<LogIndex> {
     match record {
         Record::Entry(entry) => Some(entry.index),
         Record::Truncate(from) => Some(*from),
@@ -19,7 +19,7 @@ pub(super) fn index(record: &Record) -> Option<LogIndex> {
 }
 
 /// A record for people: its position and its content, with commands decoded.
-pub(super) fn line(located: &LocatedRecord) -> String {
+pub(super) fn format_record(located: &LocatedRecord) -> String {
     let LocatedRecord { offset, group, record } = located;
     // A node with a single Raft group uses group 0, which need not be shown.
     let group = if group.0 == 0 { String::new() } else { format!("{group} ") };
@@ -28,7 +28,8 @@ pub(super) fn line(located: &LocatedRecord) -> String {
             let Entry { timestamp, payload, .. } = entry;
             let position = entry.position().to_string();
             // A leader's first entry repeats the timestamp before it, which is 0 in a new log.
-            let time = if timestamp.0 == 0 { "-".to_owned() } else { time(timestamp.0) };
+            let time =
+                if timestamp.0 == 0 { "-".to_owned() } else { format_timestamp(timestamp.0) };
             format!("{position:<9}  {time:<24}  {}", payload_text(payload))
         }
         other => other.to_string(),
@@ -40,7 +41,7 @@ fn payload_text(payload: &Payload) -> String {
     match payload {
         Payload::Noop => "no-op".to_owned(),
         Payload::Membership(membership) => format!("members {membership}"),
-        Payload::Command(bytes) => commands::line(bytes),
+        Payload::Command(bytes) => commands::format_command(bytes),
     }
 }
 
@@ -94,7 +95,7 @@ pub(super) struct MembersField {
 }
 
 impl MembersField {
-    pub(super) fn of(membership: &Membership) -> Self {
+    pub(super) fn from_membership(membership: &Membership) -> Self {
         let ids = |nodes: &[NodeId]| nodes.iter().map(|id| id.get()).collect();
         Self {
             voters: ids(membership.voters()),
@@ -105,7 +106,7 @@ impl MembersField {
 }
 
 impl<'a> RecordLine<'a> {
-    pub(super) fn of(segment: &'a str, located: LocatedRecord) -> Self {
+    pub(super) fn from_record(segment: &'a str, located: LocatedRecord) -> Self {
         let LocatedRecord { offset, group, record } = located;
         let (kind, what) = match record {
             Record::HardState(HardState { term, voted_for }) => {
@@ -114,8 +115,8 @@ impl<'a> RecordLine<'a> {
             }
             Record::Truncate(from) => ("truncate", RecordFields::Truncate { from: from.0 }),
             Record::Seal(next) => ("seal", RecordFields::Seal { next }),
-            Record::Reset(base) => ("snapshot_installed", RecordFields::of_base(&base)),
-            Record::Compacted(base) => ("compacted", RecordFields::of_base(&base)),
+            Record::Reset(base) => ("snapshot_installed", RecordFields::from_base(&base)),
+            Record::Compacted(base) => ("compacted", RecordFields::from_base(&base)),
             Record::Entry(entry) => {
                 let (kind, fields) = entry_fields(entry);
                 (kind, RecordFields::Entry(fields))
@@ -126,12 +127,12 @@ impl<'a> RecordLine<'a> {
 }
 
 impl RecordFields {
-    fn of_base(base: &LogBase) -> Self {
+    fn from_base(base: &LogBase) -> Self {
         Self::Base {
             index: base.position.index.0,
             term: base.position.term.0,
             timestamp_ms: base.timestamp.0,
-            members: MembersField::of(&base.membership),
+            members: MembersField::from_membership(&base.membership),
         }
     }
 }
@@ -140,12 +141,13 @@ fn entry_fields(entry: Entry) -> (&'static str, EntryFields) {
     let Entry { index, term, timestamp, payload } = entry;
     let (kind, payload) = match payload {
         Payload::Noop => ("noop", PayloadFields::Noop {}),
-        Payload::Membership(membership) => {
-            ("members", PayloadFields::Members { members: MembersField::of(&membership) })
-        }
+        Payload::Membership(membership) => (
+            "members",
+            PayloadFields::Members { members: MembersField::from_membership(&membership) },
+        ),
         Payload::Command(bytes) => {
             let length = bytes.len() as u64;
-            let payload = match CommandField::of(&bytes) {
+            let payload = match CommandField::decode(&bytes) {
                 Ok(command) => PayloadFields::Command { bytes: length, command },
                 Err(error) => PayloadFields::Unknown {
                     bytes: length,

@@ -3,40 +3,40 @@
 use raft_wal::inspect::{Fate, FileKind, FileSummary};
 use serde::Serialize;
 
-use super::dump::state_of;
+use super::dump::segment_state;
 use super::text;
 
 /// The longest name of a file in a log directory.
 const NAME_COLUMNS: usize = 50;
 
 /// The head of the table: not wider than 80 columns, whatever the terminal has.
-pub(super) fn head() -> String {
+pub(super) fn header_row() -> String {
     format!("{:<NAME_COLUMNS$}  {:<10} {:>7} {:>8}", "FILE", "STATE", "RECORDS", "SIZE")
 }
 
 /// A file in the table; `None` for `LOCK`, which has no information.
-pub(super) fn row(file: &FileSummary) -> Option<String> {
+pub(super) fn file_row(file: &FileSummary) -> Option<String> {
     if matches!(file.kind, FileKind::Lock) {
         return None;
     }
-    let name = text::printable(&file.name);
-    let state = state(&file.kind);
+    let name = text::escape_unprintable(&file.name);
+    let state = state_label(&file.kind);
     let records = match &file.kind {
         FileKind::Segment(segment) if segment.header_copies > 0 => segment.records.to_string(),
         _ => String::new(),
     };
-    let size = file.bytes.map(text::size).unwrap_or_default();
+    let size = file.bytes.map(text::format_size).unwrap_or_default();
     let row = format!("{name:<NAME_COLUMNS$}  {state:<10} {records:>7} {size:>8}");
     Some(row.trim_end().to_owned())
 }
 
-fn state(kind: &FileKind) -> &'static str {
+fn state_label(kind: &FileKind) -> &'static str {
     match kind {
         FileKind::Lock => "lock",
         FileKind::Segment(segment) if segment.header_copies == 1 && segment.damage.is_none() => {
             "one copy"
         }
-        FileKind::Segment(segment) => state_of(segment),
+        FileKind::Segment(segment) => segment_state(segment),
         FileKind::Identity(Ok(())) | FileKind::Snapshot(Ok(_)) => "whole",
         FileKind::Identity(Err(_)) | FileKind::Snapshot(Err(_)) => "damaged",
         FileKind::Replaced => "replaced",
@@ -85,7 +85,7 @@ struct SnapshotField {
 }
 
 impl<'a> FileField<'a> {
-    pub(super) fn of(file: &'a FileSummary) -> Self {
+    pub(super) fn from_summary(file: &'a FileSummary) -> Self {
         let segment = match &file.kind {
             FileKind::Segment(segment) => Some(SegmentField {
                 id: segment.id,
@@ -111,17 +111,17 @@ impl<'a> FileField<'a> {
         };
         Self {
             name: &file.name,
-            kind: kind(&file.kind),
-            state: state(&file.kind),
+            kind: kind_label(&file.kind),
+            state: state_label(&file.kind),
             bytes: file.bytes,
-            fate: fate(file.fate),
+            fate: outcome_label(file.fate),
             segment,
             snapshot,
         }
     }
 }
 
-fn kind(kind: &FileKind) -> &'static str {
+fn kind_label(kind: &FileKind) -> &'static str {
     match kind {
         FileKind::Lock => "lock",
         FileKind::Identity(_) => "identity",
@@ -134,7 +134,7 @@ fn kind(kind: &FileKind) -> &'static str {
     }
 }
 
-fn fate(fate: Fate) -> &'static str {
+fn outcome_label(fate: Fate) -> &'static str {
     match fate {
         Fate::WrittenAgain => "written_again",
         Fate::Removed => "removed",

@@ -12,7 +12,7 @@ pub(super) fn terminal_columns() -> Option<usize> {
 }
 
 /// Escapes all characters that are not visible, because files may have any content and any name.
-pub(super) fn printable(text: &str) -> Cow<'_, str> {
+pub(super) fn escape_unprintable(text: &str) -> Cow<'_, str> {
     if text.bytes().all(|byte| matches!(byte, b' '..=b'~')) {
         return Cow::Borrowed(text);
     }
@@ -27,14 +27,14 @@ pub(super) fn printable(text: &str) -> Cow<'_, str> {
 }
 
 /// A name as one word, quoted if it could be taken for several words or for something else.
-pub(super) fn word(name: &str) -> String {
+pub(super) fn quote_if_needed(name: &str) -> String {
     let plain =
         |c: char| c.is_alphanumeric() || matches!(c, '-' | '_' | '.' | ':' | '@' | '/' | '+');
     if !name.is_empty() && name.chars().all(plain) { name.to_owned() } else { format!("{name:?}") }
 }
 
 /// Cuts a line to `width` characters; the last one shows that there are more.
-pub(super) fn cut(line: &str, width: usize) -> Cow<'_, str> {
+pub(super) fn truncate(line: &str, width: usize) -> Cow<'_, str> {
     if line.len() <= width || line.chars().count() <= width {
         return Cow::Borrowed(line);
     }
@@ -64,7 +64,7 @@ pub(super) fn wrap(first: &str, indent: usize, text: &str, width: usize) -> Vec<
 }
 
 /// `412 B`, `8 KiB`, `1.5 GiB`: at most eight characters.
-pub(super) fn size(bytes: u64) -> String {
+pub(super) fn format_size(bytes: u64) -> String {
     const UNITS: [&str; 6] = ["KiB", "MiB", "GiB", "TiB", "PiB", "EiB"];
     if bytes < 1024 {
         return format!("{bytes} B");
@@ -82,7 +82,7 @@ pub(super) fn size(bytes: u64) -> String {
 }
 
 /// `1 record`, `2 records`.
-pub(super) fn count(number: u64, what: &str) -> String {
+pub(super) fn pluralize(number: u64, what: &str) -> String {
     format!("{number} {what}{}", if number == 1 { "" } else { "s" })
 }
 
@@ -101,19 +101,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nothing_that_a_terminal_obeys_gets_through() {
-        assert_eq!(printable("a \"b\" \\ 'c'"), "a \"b\" \\ 'c'");
-        assert_eq!(printable("zoë 🎲"), "zoë 🎲");
-        assert_eq!(printable("\u{1b}[31mred\r\n"), "\\u{1b}[31mred\\r\\n");
-        assert_eq!(printable("\u{9b}1m \u{202e}gnp \u{200b}"), "\\u{9b}1m \\u{202e}gnp \\u{200b}");
-        assert_eq!(word("alice"), "alice");
-        assert_eq!(word("al ice"), "\"al ice\"");
-        assert_eq!(word(""), "\"\"");
-        assert_eq!(word("x=\"\u{202e}"), "\"x=\\\"\\u{202e}\"");
+    fn terminal_control_characters_are_escaped() {
+        assert_eq!(escape_unprintable("a \"b\" \\ 'c'"), "a \"b\" \\ 'c'");
+        assert_eq!(escape_unprintable("zoë 🎲"), "zoë 🎲");
+        assert_eq!(escape_unprintable("\u{1b}[31mred\r\n"), "\\u{1b}[31mred\\r\\n");
+        assert_eq!(
+            escape_unprintable("\u{9b}1m \u{202e}gnp \u{200b}"),
+            "\\u{9b}1m \\u{202e}gnp \\u{200b}"
+        );
+        assert_eq!(quote_if_needed("alice"), "alice");
+        assert_eq!(quote_if_needed("al ice"), "\"al ice\"");
+        assert_eq!(quote_if_needed(""), "\"\"");
+        assert_eq!(quote_if_needed("x=\"\u{202e}"), "\"x=\\\"\\u{202e}\"");
     }
 
     #[test]
-    fn sizes_take_at_most_eight_characters() {
+    fn formatted_size_fits_eight_characters() {
         for (bytes, shown) in [
             (0, "0 B"),
             (1023, "1023 B"),
@@ -123,17 +126,17 @@ mod tests {
             ((1 << 20) - 1, "1023 KiB"),
             (u64::MAX, "15.9 EiB"),
         ] {
-            assert_eq!(size(bytes), shown);
+            assert_eq!(format_size(bytes), shown);
         }
         for power in 0..64 {
-            assert!(size((1_u64 << power).wrapping_mul(1023)).len() <= 8);
+            assert!(format_size((1_u64 << power).wrapping_mul(1023)).len() <= 8);
         }
     }
 
     #[test]
-    fn lines_are_cut_and_wrapped_by_characters() {
-        assert_eq!(cut("äöü", 3), "äöü");
-        assert_eq!(cut("äöüß", 3), "äö…");
+    fn truncation_and_wrapping_count_characters() {
+        assert_eq!(truncate("äöü", 3), "äöü");
+        assert_eq!(truncate("äöüß", 3), "äö…");
         let lines = wrap("a", 3, "bb cc dd", 8);
         assert_eq!(lines, ["a  bb cc", "   dd"]);
         assert_eq!(wrap("", 2, "a_very_long_word b", 6), ["  a_very_long_word", "  b"]);

@@ -9,7 +9,7 @@ use serde::Serialize;
 
 use super::records::MembersField;
 use super::table::{self, FileField};
-use super::{LogError, Output, Printer, VerifyArgs, holds_no_log, open, text};
+use super::{LogError, Output, Printer, VerifyArgs, no_log_error, open_inspector, text};
 use crate::exit::{DISK_FAILURE, REFUSED_FOR_SAFETY};
 use crate::output::progress;
 
@@ -20,12 +20,14 @@ const INDENT: usize = 9;
 
 /// Checks the directory and reports the results; returns the exit code.
 pub(super) fn run<W: Write>(args: &VerifyArgs, out: &mut Printer<W>) -> Result<u8, LogError> {
-    let inspector = open(&args.dir)?;
-    let bar = progress::of_bytes("reading", inspector.bytes().ok());
+    let inspector = open_inspector(&args.dir)?;
+    let bar = progress::bytes_bar("reading", inspector.bytes().ok());
     let read = bar.clone();
     let inspector = inspector.watched_by(move |bytes| read.inc(bytes));
     let inspection = inspector.inspect()?;
-    let Some(verdict) = Verdict::of(&inspection) else { return Err(holds_no_log(&args.dir)) };
+    let Some(verdict) = Verdict::from_inspection(&inspection) else {
+        return Err(no_log_error(&args.dir));
+    };
     let accepted = match &inspection.start {
         Start::Refuse(OpenError::Corrupt { .. }) => inspector.accepting_data_loss().inspect().ok(),
         _ => None,
@@ -35,10 +37,10 @@ pub(super) fn run<W: Write>(args: &VerifyArgs, out: &mut Printer<W>) -> Result<u
         Start::Open(opening) => Some(opening),
         _ => None,
     });
-    let found = Found { inspection: &inspection, verdict, accepted: accepted.as_deref() };
+    let found = Findings { inspection: &inspection, verdict, accepted: accepted.as_deref() };
     match args.output {
-        Output::Json => out.json(&found.json())?,
-        Output::Text => found.tell(out)?,
+        Output::Json => out.json(&found.json_report())?,
+        Output::Text => found.print(out)?,
     }
     Ok(verdict.exit_code())
 }
@@ -57,7 +59,7 @@ enum Verdict {
 
 impl Verdict {
     /// `None` if there is no log.
-    fn of(inspection: &Inspection) -> Option<Self> {
+    fn from_inspection(inspection: &Inspection) -> Option<Self> {
         Some(match &inspection.start {
             Start::Refuse(error) if error.is_disk_failure() => Self::Unreadable,
             Start::Refuse(_) => Self::Refused,
@@ -113,15 +115,15 @@ impl Verdict {
     }
 }
 
-struct Found<'a> {
+struct Findings<'a> {
     inspection: &'a Inspection,
     verdict: Verdict,
     /// The outcome of a start with `--accept-data-loss`, if only that one would succeed.
     accepted: Option<&'a Opening>,
 }
 
-impl Found<'_> {
-    fn tell<W: Write>(&self, out: &mut Printer<W>) -> io::Result<()> {
+impl Findings<'_> {
+    fn print<W: Write>(&self, out: &mut Printer<W>) -> io::Result<()> {
         let inspection = self.inspection;
         if let Some(identity) = &inspection.identity {
             let (owner, version) = (&identity.identity, identity.format_version);
@@ -131,8 +133,8 @@ impl Found<'_> {
             out.line(&format!("format {version}, directory {:032x}", owner.incarnation))?;
             out.line("")?;
         }
-        out.line(&table::head())?;
-        for row in inspection.files.iter().filter_map(table::row) {
+        out.line(&table::header_row())?;
+        for row in inspection.files.iter().filter_map(table::file_row) {
             out.line(&row)?;
         }
         out.line("")?;
@@ -145,17 +147,17 @@ impl Found<'_> {
         for damage in damages.filter(|damage| !refusal.contains(damage)) {
             out.paragraph("damage", INDENT, &damage, COLUMNS)?;
         }
-        for (label, told) in self.last_words() {
+        for (label, told) in self.summary_lines() {
             out.paragraph(label, INDENT, &told, COLUMNS)?;
         }
         Ok(())
     }
 
-    fn last_words(&self) -> Vec<(&'static str, String)> {
+    fn summary_lines(&self) -> Vec<(&'static str, String)> {
         let mut words = vec![("verdict", self.verdict.text().to_owned())];
         match &self.inspection.start {
             Start::Open(opening) => {
-                words.push(("start", what_opening_does(opening)));
+                words.push(("start", describe_recovery(opening)));
                 for (fate, told) in
                     [(Fate::PutAside, "sets aside, as .broken:"), (Fate::Removed, "removes")]
                 {
@@ -171,17 +173,17 @@ impl Found<'_> {
             _ => {}
         }
         if let Some(opening) = self.accepted {
-            let what = what_opening_does(opening);
+            let what = describe_recovery(opening);
             words.push(("", format!("with --accept-data-loss it {what}")));
         }
         words.push(("to do", self.verdict.advice().to_owned()));
         words
     }
 
-    fn json(&self) -> Report<'_> {
+    fn json_report(&self) -> Report<'_> {
         let inspection = self.inspection;
         let start = match &inspection.start {
-            Start::Open(opening) => StartField::Opens(OpeningField::of(opening)),
+            Start::Open(opening) => StartField::Opens(OpeningField::from_opening(opening)),
             Start::Refuse(error) => StartField::Refused { message: error.to_string() },
             _ => StartField::Begins,
         };
@@ -191,8 +193,8 @@ impl Found<'_> {
             exit_code: self.verdict.exit_code(),
             advice: self.verdict.advice(),
             start,
-            with_accept_data_loss: self.accepted.map(OpeningField::of),
-            damages: inspection.damages.iter().map(DamageField::of).collect(),
+            with_accept_data_loss: self.accepted.map(OpeningField::from_opening),
+            damages: inspection.damages.iter().map(DamageField::from_damage).collect(),
             cluster: inspection.identity.as_ref().map(|it| it.identity.cluster.as_str()),
             node: inspection.identity.as_ref().map(|it| it.identity.node.get()),
             directory: inspection
@@ -200,14 +202,14 @@ impl Found<'_> {
                 .as_ref()
                 .map(|it| format!("{:032x}", it.identity.incarnation)),
             format_version: inspection.identity.as_ref().map(|it| it.format_version),
-            members: inspection.members.as_ref().map(MembersField::of),
-            files: inspection.files.iter().map(FileField::of).collect(),
+            members: inspection.members.as_ref().map(MembersField::from_membership),
+            files: inspection.files.iter().map(FileField::from_summary).collect(),
         }
     }
 }
 
 /// A sentence that follows on "a start".
-fn what_opening_does(opening: &Opening) -> String {
+fn describe_recovery(opening: &Opening) -> String {
     let Opening { report, hard_state, lost, base, last, snapshot, .. } = opening;
     let vote = Record::HardState(*hard_state);
     if report.created {
@@ -217,7 +219,7 @@ fn what_opening_does(opening: &Opening) -> String {
     }
     let mut clauses = Vec::new();
     if report.torn_bytes > 0 {
-        let bytes = text::count(report.torn_bytes, "byte");
+        let bytes = text::pluralize(report.torn_bytes, "byte");
         clauses.push(format!("drops a torn write of {bytes}, which was never acknowledged"));
     }
     let entries = match report.entries {
@@ -293,7 +295,7 @@ struct OpeningField {
 }
 
 impl OpeningField {
-    fn of(opening: &Opening) -> Self {
+    fn from_opening(opening: &Opening) -> Self {
         Self {
             limping: opening.report.limping,
             begins_behind_snapshot: opening.begins_behind_snapshot,
@@ -320,7 +322,7 @@ struct DamageField<'a> {
 }
 
 impl<'a> DamageField<'a> {
-    fn of(damage: &'a Damage) -> Self {
+    fn from_damage(damage: &'a Damage) -> Self {
         let Damage { file, offset, what } = damage;
         Self { file, offset: *offset, what }
     }

@@ -16,19 +16,22 @@ fn view(node: u64, other: &Value) -> ClusterView {
 }
 
 /// The problems of three nodes with these differences.
-fn said(differences: &[Value; 3]) -> Vec<String> {
+fn problem_texts(differences: &[Value; 3]) -> Vec<String> {
     let views: Vec<_> = (1..).zip(differences).map(|(node, it)| view(node, it)).collect();
     let views: Vec<_> = views.iter().collect();
-    problems(&views, &views).into_iter().map(|problem| problem.text).collect()
+    diagnose(&views, &views).into_iter().map(|problem| problem.text).collect()
 }
 
 #[test]
-fn each_problem_is_named_and_nothing_else() {
+fn each_fault_reports_only_its_own_problem() {
     let none = || json!({});
-    assert_eq!(said(&[none(), none(), json!({ "cluster_id": "a" })]), Vec::<String>::new());
+    assert_eq!(
+        problem_texts(&[none(), none(), json!({ "cluster_id": "a" })]),
+        Vec::<String>::new()
+    );
     let clock = |id, ahead: i64| json!({ "id": id, "address": "a:1", "connected": true, "clock_ahead_seconds": ahead });
     let of_former_member = json!({ "links": [clock(2, 0), clock(4, 60)] });
-    assert_eq!(said(&[of_former_member, none(), none()]), Vec::<String>::new());
+    assert_eq!(problem_texts(&[of_former_member, none(), none()]), Vec::<String>::new());
     let voter = |id, healthy: bool| json!({ "id": id, "kind": "voter", "healthy": healthy });
     let members = |members: &[Value]| json!({ "members": members });
     for (differences, words) in [
@@ -88,13 +91,13 @@ fn each_problem_is_named_and_nothing_else() {
             "leaderboard boards reset-time",
         ),
     ] {
-        let said = said(&differences);
+        let said = problem_texts(&differences);
         assert!(said.iter().any(|text| text.contains(words)), "{words}: {said:?}");
     }
 }
 
 #[test]
-fn node_that_waits_to_be_added_gets_only_the_commands() {
+fn joining_node_reports_only_add_commands() {
     let own = json!({ "id": 3, "kind": "voter", "healthy": true, "raft": "a:1", "http": "a:2" });
     for (why, members, words) in [
         ("new_member", json!([]), "added: run `leaderboard members add 3 RAFT HTTP`"),
@@ -102,41 +105,41 @@ fn node_that_waits_to_be_added_gets_only_the_commands() {
     ] {
         let empty =
             json!({ "joining": why, "members": members, "leader": null, "applied_index": 0 });
-        let said = said(&[json!({}), json!({}), empty]);
+        let said = problem_texts(&[json!({}), json!({}), empty]);
         assert!(matches!(&said[..], [text] if text.ends_with(words)), "{said:?}");
     }
 }
 
 #[test]
-fn follower_that_answers_later_than_its_leader_is_no_problem() {
+fn follower_polled_after_leader_is_not_reported() {
     let (leader, earlier) = (view(1, &json!({})), view(2, &json!({})));
     let later = view(2, &json!({ "applied_index": 12 }));
-    assert_eq!(problems(&[&leader, &later], &[&leader, &earlier]), []);
+    assert_eq!(diagnose(&[&leader, &later], &[&leader, &earlier]), []);
 }
 
 #[test]
-fn leader_under_load_with_uncommitted_entries_is_no_problem() {
+fn busy_leader_with_uncommitted_entries_is_not_reported() {
     let then = view(1, &json!({ "last_index": 20 }));
     let now = view(1, &json!({ "last_index": 30, "commit_index": 12 }));
-    assert_eq!(problems(&[&now], &[&then]), []);
+    assert_eq!(diagnose(&[&now], &[&then]), []);
     let build = json!({ "version": "1", "commit": "c" });
     let has_verdict = view(1, &json!({ "last_index": 20, "build": build }));
-    assert_eq!(problems(&[&has_verdict], &[&has_verdict]), []);
+    assert_eq!(diagnose(&[&has_verdict], &[&has_verdict]), []);
 }
 
 #[test]
-fn node_that_makes_progress_is_not_reported_as_stalled() {
+fn progressing_node_is_not_reported_as_stalled() {
     let (leader, then) = (view(1, &json!({})), view(2, &json!({ "applied_index": 4 })));
     let now = view(2, &json!({ "applied_index": 5 }));
-    assert_eq!(problems(&[&leader, &now], &[&leader, &then]), []);
-    assert_eq!(problems(&[&leader, &now], &[&leader, &now]).len(), 1);
+    assert_eq!(diagnose(&[&leader, &now], &[&leader, &then]), []);
+    assert_eq!(diagnose(&[&leader, &now], &[&leader, &now]).len(), 1);
     let later = view(1, &json!({ "commit_index": 99, "applied_index": 99, "digest": "later" }));
     let done = view(2, &json!({}));
-    assert_eq!(problems(&[&later, &done], &[&leader, &done]), [], "it had all there was then");
+    assert_eq!(diagnose(&[&later, &done], &[&leader, &done]), [], "it had all there was then");
 }
 
 #[test]
-fn leader_whose_removal_is_not_committed_is_a_problem() {
-    let said = said(&[(); 3].map(|()| json!({ "role": "follower", "leader": 4 })));
+fn leader_with_uncommitted_removal_is_reported() {
+    let said = problem_texts(&[(); 3].map(|()| json!({ "role": "follower", "leader": 4 })));
     assert!(said.iter().any(|text| text.contains("node 4 leads, but is no member")), "{said:?}");
 }

@@ -1,0 +1,105 @@
+//! Restores a ranking from its lines, or only checks them.
+
+use super::{Place, Row, Scope, Standings};
+use crate::encoding::codec::DecodeError;
+use crate::encoding::digest::Digest;
+use crate::ranking::ordered_index::{Builder, Key, OrderedIndex};
+use crate::rules::{Ranking, Rules};
+
+/// More changes than any log can make.
+const CHANGES_MAX: u64 = 1 << 63;
+
+const NOT_ONE_CHANGE: DecodeError =
+    DecodeError::Damaged("a line of a board comes from none of its changes, or not alone");
+
+/// A ranking whose lines are still being read, the best first.
+pub(crate) struct StandingsBuilder {
+    standings: Standings,
+    /// The key of the last line, without the player.
+    last: Option<Key>,
+    index: Builder,
+}
+
+impl StandingsBuilder {
+    /// Begins a ranking that has had this many changes.
+    pub(crate) fn new(scope: Scope, rules: &Rules, changes: u64) -> Result<Self, DecodeError> {
+        if changes > CHANGES_MAX {
+            return Err(DecodeError::Damaged("a board has had more changes than a log can hold"));
+        }
+        let standings = Standings::empty_at_seq(scope, rules, changes);
+        Ok(Self { standings, last: None, index: Builder::default() })
+    }
+
+    /// Checks the next line, and adds it to the digest only. Ignores its rank.
+    pub(crate) fn check_row(&mut self, row: &Row<'_>) -> Result<(), DecodeError> {
+        let Row { player: name, place, metadata, .. } = *row;
+        if place.seq == 0 || place.seq > self.standings.seq {
+            return Err(NOT_ONE_CHANGE);
+        }
+        let key = place.index_key(self.standings.order, 0);
+        if self.last.replace(key).is_some_and(|last| last >= key) {
+            return Err(DecodeError::Damaged("the lines of a board are not in order"));
+        }
+        self.standings.hash_record(Digest::add, name, place);
+        if let Some(metadata) = metadata {
+            self.standings.hash_metadata(Digest::add, name, metadata);
+        }
+        Ok(())
+    }
+
+    /// Adds the next line, of the player with this number.
+    pub(crate) fn add_row(&mut self, row: &Row<'_>, player: u32) -> Result<(), DecodeError> {
+        self.check_row(row)?;
+        let known: &mut Place = self.standings.places.get_mut(player);
+        if known.exists() {
+            return Err(DecodeError::Damaged("a board has a player twice"));
+        }
+        *known = row.place;
+        if let Some(metadata) = row.metadata {
+            self.standings.put_metadata(player, metadata);
+        }
+        self.index.push(row.place.index_key(self.standings.order, player)).expect(ASCEND);
+        Ok(())
+    }
+
+    /// The ranking with the lines that were added.
+    ///
+    /// # Errors
+    /// If no log could have led to this ranking.
+    pub(crate) fn finish(self) -> Result<Standings, DecodeError> {
+        let Self { mut standings, index, .. } = self;
+        let index = index.finish();
+        if !has_distinct_seqs(&index, standings.seq) {
+            return Err(NOT_ONE_CHANGE);
+        }
+        if standings.ranking == Ranking::Dense {
+            let scores = index.iter_from(0).map(|key| Key::first_with(key.score));
+            let mut levels: Vec<_> = scores.collect();
+            levels.dedup();
+            standings.levels = OrderedIndex::from_ascending(levels).expect(ASCEND);
+        }
+        standings.index = index;
+        Ok(standings)
+    }
+}
+
+const ASCEND: &str = "each line was compared with the one before";
+
+/// Whether each key comes from another one of `changes` changes.
+fn has_distinct_seqs(keys: &OrderedIndex, changes: u64) -> bool {
+    // A bit for each change is faster than sorting, but it must not take more memory than the keys.
+    let words = usize::try_from(changes / 64).map_or(usize::MAX, |words| words + 1);
+    if words <= 1 + keys.len() {
+        let mut taken = vec![0_u64; words];
+        return keys.iter_from(0).all(|key| {
+            // It is at most `changes`.
+            let (word, bit) = (&mut taken[(key.seq / 64) as usize], 1 << (key.seq % 64));
+            let is_free = *word & bit == 0;
+            *word |= bit;
+            is_free
+        });
+    }
+    let mut changes: Vec<u64> = keys.iter_from(0).map(|key| key.seq).collect();
+    changes.sort_unstable();
+    changes.windows(2).all(|pair| pair[0] != pair[1])
+}

@@ -1,0 +1,171 @@
+//! Boards from files and into files.
+
+use std::fs;
+use std::time::{Duration, Instant};
+
+use crate::admin::{run_cli, run_cli_ok, start_single_node};
+use crate::running::{ChildProcess, TEST_TIMEOUT, leaderboard, run, wait_until_ready};
+
+#[test]
+fn board_export_and_import_round_trip() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = |name: &str| directory.path().join(name).to_str().unwrap().to_owned();
+    let (_node, at) = start_single_node(&directory.path().join("data"));
+    run_cli_ok("boards set race --order asc", &at);
+    let rows = "player,score,metadata\n\"Smith, J\",-5,\n'=1+1,7,\"{\"\"car\"\":\"\"red\"\"}\"\n\
+                second,8,\nfirst,8,\n\"zoë \"\"z\"\"\",12500000,\n";
+    fs::write(path("race.csv"), rows).unwrap();
+    let said = run_cli_ok(&format!("import race {}", path("race.csv")), &at);
+    assert!(said.ends_with("race.csv: 5 counted, 0 refused\n"), "{said}");
+    assert!(
+        run_cli_ok("rank race second", &at).contains("rank 3 of 5"),
+        "before `first`, as in the file"
+    );
+    assert_eq!(run_cli_ok("export race", &at), rows);
+    for name in ["a.csv", "a.tsv", "a.json", "a.jsonl"] {
+        let said = run_cli_ok(&format!("export race {}", path(name)), &at);
+        assert!(said.ends_with(&format!("{name}: 5 players\n")), "{said}");
+        run_cli_ok("boards set copy --order asc", &at);
+        run_cli_ok(&format!("import copy {}", path(name)), &at);
+        assert_eq!(run_cli_ok("export copy", &at), rows, "{name}");
+        run_cli_ok("boards delete copy", &at);
+    }
+    let (code, _, stderr) =
+        run_cli(&format!("export race {}", path("a.csv")), std::slice::from_ref(&at));
+    assert!(code == Some(1) && stderr.contains("already exists"), "{stderr}");
+}
+
+#[test]
+fn import_lists_bad_rows_for_correction() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = |name: &str| directory.path().join(name).to_str().unwrap().to_owned();
+    let (_node, at) = start_single_node(&directory.path().join("data"));
+    run_cli_ok("boards set b --rules {\"bounds\":{\"min\":0,\"max\":99}}", &at);
+    fs::write(path("a.csv"), "Name;Points\nann;5\nbob;many\n=eve;100\ncat;1.5\n").unwrap();
+    let (code, stdout, stderr) =
+        run_cli(&format!("import b {}", path("a.csv")), std::slice::from_ref(&at));
+    assert_eq!(code, Some(0), "{stderr}");
+    assert!(stdout.ends_with("1 counted, 3 refused\n") && stderr.contains("a.csv.refused.csv"));
+    let refused = fs::read_to_string(path("a.csv.refused.csv")).unwrap();
+    let lines: Vec<&str> = refused.lines().map(|line| line.split(',').next().unwrap()).collect();
+    assert_eq!(lines, ["\u{feff}line", "3", "5", "4"], "{refused}");
+    assert!(refused.contains(",'=eve,100,"), "{refused}");
+    let corrected = refused.replace("many", "3").replace("100", "10").replace("1.5", "2");
+    fs::write(path("b.csv"), corrected).unwrap();
+    run_cli_ok(&format!("import b {}", path("b.csv")), &at);
+    assert_eq!(run_cli_ok("export b", &at), "player,score\n'=eve,10\nann,5\nbob,3\ncat,2\n");
+
+    // The same rows again count once; what is ambiguous is asked for.
+    let (_, _, stderr) = run_cli(&format!("import b {}", path("b.csv")), std::slice::from_ref(&at));
+    assert!(stderr.contains("3 of the rows had counted in an earlier import"), "{stderr}");
+    fs::write(path("c.csv"), "Name;Points\nann;5.000\n").unwrap();
+    let (code, _, stderr) =
+        run_cli(&format!("import b {}", path("c.csv")), std::slice::from_ref(&at));
+    assert!(
+        code == Some(1) && stderr.contains("line 2: ") && stderr.contains("--decimal-mark"),
+        "{stderr}"
+    );
+}
+
+/// On this board scores add up, so a row that counts twice shows.
+#[test]
+fn corrected_import_counts_no_row_twice() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = |name: &str| directory.path().join(name).to_str().unwrap().to_owned();
+    let (_node, at) = start_single_node(&directory.path().join("data"));
+    run_cli_ok("boards set sums --operator sum", &at);
+    fs::write(path("a.csv"), "Name;Points\na;1.500\nb;10\n").unwrap();
+    let with_mark = |mark: &str| format!("import sums {} --decimal-mark {mark}", path("a.csv"));
+    assert!(run_cli_ok(&with_mark("."), &at).ends_with("1 counted, 1 refused\n"));
+    let (code, _, stderr) = run_cli(&with_mark(","), std::slice::from_ref(&at));
+    assert!(code == Some(1) && stderr.contains("with other options"), "{stderr}");
+    let list = fs::read_to_string(path("a.csv.refused.csv")).unwrap();
+    assert!(list.contains("a,1.500"), "the refused attempt leaves it: {list}");
+    assert!(run_cli_ok(&with_mark("."), &at).ends_with("0 counted, 1 refused\n"));
+    assert_eq!(run_cli_ok("export sums", &at), "player,score\nb,10\n");
+
+    // The first batch reads the same in both ways.
+    let ones: String = (0..1000).map(|n| format!("p{n};1\n")).collect();
+    fs::write(path("a.csv"), format!("Name;Points\n{ones}x;1.500\ny;10\n")).unwrap();
+    assert!(run_cli_ok(&with_mark("."), &at).ends_with("1001 counted, 1 refused\n"));
+    let (code, _, stderr) = run_cli(&with_mark(","), std::slice::from_ref(&at));
+    assert!(code == Some(1) && stderr.contains("with other options"), "{stderr}");
+    assert!(run_cli_ok("rank sums y", &at).contains("y has 10,"));
+    run_cli_ok("boards delete sums", &at);
+    run_cli_ok("boards set sums --operator sum", &at);
+
+    // The list of refused rows is corrected in two steps.
+    fs::write(path("c.csv"), "Name;Points\nc;one\nd;two\n").unwrap();
+    assert!(
+        run_cli_ok(&format!("import sums {}", path("c.csv")), &at)
+            .ends_with("0 counted, 2 refused\n")
+    );
+    let list = path("c.csv.refused.csv");
+    for (word, number) in [("one", "1"), ("two", "2")] {
+        let corrected = fs::read_to_string(&list)
+            .unwrap()
+            .replace(&format!(",{word},"), &format!(",{number},"));
+        fs::write(&list, corrected).unwrap();
+        assert!(run_cli_ok(&format!("import sums {list}"), &at).contains("1 counted"));
+    }
+    assert_eq!(run_cli_ok("export sums", &at), "player,score\nd,2\nc,1\n");
+}
+
+/// The cluster does not remember a batch whose rows were all refused.
+#[test]
+fn import_resumes_after_fully_rejected_batch() {
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("a.csv").to_str().unwrap().to_owned();
+    let (_node, at) = start_single_node(&directory.path().join("data"));
+    run_cli_ok("boards set b --rules {\"bounds\":{\"min\":0,\"max\":9999}}", &at);
+    let batch = |score: u32| (0..1000).map(|n| format!("p{n};{score}\n")).collect::<String>();
+    let rows = format!("Name;Points\n{}{}last;5.000\n", batch(1), batch(10_000));
+    fs::write(&file, rows).unwrap();
+    // The question about the last row interrupts the import after both batches.
+    let (code, _, stderr) = run_cli(&format!("import b {file}"), std::slice::from_ref(&at));
+    assert!(code == Some(1) && stderr.contains("--decimal-mark"), "{stderr}");
+    let said = run_cli_ok(&format!("import b {file} --decimal-mark ,"), &at);
+    assert!(said.ends_with("a.csv: 1001 counted, 1000 refused\n"), "{said}");
+}
+
+/// The importer and the node are killed, each in the middle. On this board scores add up, so a row
+/// that counts twice shows.
+#[test]
+fn import_resumes_after_client_and_node_crash() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = |name: &str| directory.path().join(name).to_str().unwrap().to_owned();
+    let data = directory.path().join("data");
+    let (mut running, at) = start_single_node(&data);
+    let rows: Vec<String> = (0..30_000).rev().map(|n| format!("player-{n},{n}\n")).collect();
+    let rows = format!("player,score\n{}", rows.concat());
+    fs::write(path("a.csv"), &rows).unwrap();
+    let import = || leaderboard(&["import", "default", &path("a.csv"), "--endpoints", &at]);
+    let wait_for_note = |before: Option<Vec<u8>>| {
+        let deadline = Instant::now() + TEST_TIMEOUT;
+        while fs::read(path("a.csv.import")).ok() == before {
+            assert!(Instant::now() < deadline, "nothing is imported");
+            std::thread::sleep(Duration::from_millis(1));
+        }
+    };
+    let mut first = ChildProcess::start(import());
+    wait_for_note(None);
+    first.signal("KILL");
+    first.exit_code();
+    let before = fs::read(path("a.csv.import")).ok();
+
+    let mut second = ChildProcess::start(import());
+    wait_for_note(before);
+    running.signal("KILL");
+    running.exit_code();
+    let mut again = leaderboard(&["node", "--id", "1", "--http", &at, "--raft", "127.0.0.1:0"]);
+    again.args(["--peers", "1=127.0.0.1:1", "--data-dir"]).arg(&data);
+    let mut again = ChildProcess::start(again);
+    assert_eq!(again.http_address(), at);
+    wait_until_ready(&at);
+    assert_eq!(second.exit_code(), Some(0), "{}", second.rest_of_log());
+    assert_eq!(run_cli_ok("export default", &at), rows);
+    assert!(!directory.path().join("a.csv.import").exists());
+    let (code, stderr) = run(import());
+    assert_eq!(code, Some(0), "{stderr}");
+    assert_eq!(run_cli_ok("export default", &at), rows, "a repetition counts nothing");
+}

@@ -1,0 +1,186 @@
+//! The result of one try: what a node's answer means for the request, and for the node.
+
+use std::error::Error;
+
+use bytes::Bytes;
+use http::header::CONTENT_TYPE;
+use http::{HeaderMap, Method, Response, StatusCode, Version, response};
+use http_body_util::{BodyExt, Full, Limited};
+use hyper::body::Body;
+use leaderboard_app_http::headers::{IDEMPOTENCY_RECORDED, RAFT_NODE};
+use serde::Deserialize;
+
+use super::cluster::ClusterClaim;
+use super::failover::Successor;
+use super::problem::{Outcome, Retry};
+use super::reply::ReplyBody;
+use super::request::{ClientRequest, remove_hop_by_hop};
+
+/// Refusals whose cause a retry does not remove: an overloaded cluster, and a leader with a full
+/// disk that no other node can replace.
+const LASTING: [&str; 2] = ["overloaded", "disk_full"];
+
+/// Maximum bytes of a refusal. A longer one is not from a node.
+const REFUSAL_BYTES_MAX: usize = 64 << 10;
+
+/// How one try ended.
+pub(crate) enum AttemptResult {
+    /// With an answer for the client.
+    Answered(Response<ReplyBody>),
+    /// With a refusal. Another node may accept the request.
+    Refused(Rejection),
+    /// With the node's word that the request names another cluster than its own. It has not acted.
+    Misdirected(ClusterClaim),
+    /// Without a connection: the node has not seen the request.
+    Unreachable(String),
+    /// After the request was sent, without an answer.
+    Broken(String),
+    /// Like `Broken`, but the node answers no probes either. The request may be the cause.
+    Stalled,
+    /// Without an answer, because the leader has changed.
+    LeaderChanged(Successor),
+}
+
+/// A node's refusal, which becomes the answer if no other node gives a better one.
+pub(crate) struct Rejection {
+    pub(crate) response: Response<ReplyBody>,
+    pub(crate) outcome: Outcome,
+    code: String,
+}
+
+/// The fields of a node's problem document that decide what to do next.
+#[derive(Deserialize)]
+struct RetryAdvice {
+    code: String,
+    outcome: Outcome,
+    retry: Retry,
+}
+
+impl AttemptResult {
+    /// Takes no success from a server that has got the address of a node: every node names itself.
+    pub(crate) fn require_node_header(self, must_be_named: bool) -> Self {
+        match &self {
+            Self::Answered(answer)
+                if must_be_named
+                    && answer.status().is_success()
+                    && !answer.headers().contains_key(RAFT_NODE) =>
+            {
+                Self::Broken("another server answers at the node's address".to_owned())
+            }
+            _ => self,
+        }
+    }
+
+    /// Whether a retry may give the nodes more work than the client did. An unreachable node has
+    /// done nothing, and one that refused immediately, for example because it has no leader, almost
+    /// nothing.
+    pub(crate) fn costs_retry_budget(&self) -> bool {
+        match self {
+            // An overtaken try has, but a failover must not fail for the budget.
+            Self::Answered(_)
+            | Self::Misdirected(_)
+            | Self::Unreachable(_)
+            | Self::LeaderChanged(_) => false,
+            Self::Broken(_) | Self::Stalled => true,
+            Self::Refused(refused) => {
+                let at_the_door = refused.response.status() == StatusCode::SERVICE_UNAVAILABLE
+                    && refused.outcome == Outcome::NotApplied;
+                !(at_the_door && refused.is_transient())
+            }
+        }
+    }
+
+    /// The status of an answer that may indicate a fault of this node, not of the request or the
+    /// whole cluster: an internal error, a response that is not in a node's format, or a timeout.
+    pub(crate) fn node_fault_status(&self) -> Option<StatusCode> {
+        let response = match self {
+            Self::Answered(response) => response,
+            Self::Refused(refused) => &refused.response,
+            _ => return None,
+        };
+        let status = response.status();
+        let is_trouble = match status {
+            StatusCode::INTERNAL_SERVER_ERROR | StatusCode::GATEWAY_TIMEOUT => true,
+            _ => status.is_server_error() && !is_problem_json(response.headers()),
+        };
+        is_trouble.then_some(status)
+    }
+}
+
+impl Rejection {
+    /// Whether the reason is temporary.
+    pub(crate) fn is_transient(&self) -> bool {
+        !LASTING.contains(&self.code.as_str())
+    }
+}
+
+/// Whether an answer also holds for the earlier tries of the same write, which a node may have
+/// applied or may still apply. Only a decision that is recorded under the idempotency key does: any
+/// other refusal is that of one node at one moment.
+pub(crate) fn is_definitive<B>(answer: &Response<B>) -> bool {
+    let recorded = answer.headers().get(IDEMPOTENCY_RECORDED);
+    recorded.map_or(answer.status().is_success(), |recorded| recorded == "true")
+}
+
+/// Separates answers for the client from refusals after which another node may accept the request.
+pub(crate) async fn classify_response<B>(
+    answer: Response<B>,
+    request: &ClientRequest,
+) -> AttemptResult
+where
+    B: Body<Data = Bytes, Error: Error + Send + Sync + 'static> + Into<ReplyBody>,
+{
+    let (mut head, body) = answer.into_parts();
+    if head.status.is_informational() {
+        return AttemptResult::Broken(format!("the node answered with status {}", head.status));
+    }
+    if head.status == StatusCode::MISDIRECTED_REQUEST {
+        return AttemptResult::Misdirected(ClusterClaim::from_headers(&head.headers));
+    }
+    remove_hop_by_hop(&mut head.headers);
+    head.version = Version::HTTP_11;
+    if !may_be_rejection(&head) {
+        return AttemptResult::Answered(Response::from_parts(head, body.into()));
+    }
+    let body = match Limited::new(body, REFUSAL_BYTES_MAX).collect().await {
+        Ok(body) => body.to_bytes(),
+        Err(error) => return AttemptResult::Broken(format!("an answer broke off: {error}")),
+    };
+    let verdict = serde_json::from_slice::<RetryAdvice>(&body).ok();
+    // The answer to HEAD has no body that says more.
+    let verdict = verdict.or_else(|| {
+        let is_refusal = request.method == Method::HEAD && head.status.is_server_error();
+        let (outcome, retry) = (Outcome::NotApplied, Retry::Safe);
+        is_refusal.then(|| RetryAdvice { code: "overloaded".to_owned(), outcome, retry })
+    });
+    if verdict.as_ref().is_some_and(|verdict| verdict.code == "tls_required") {
+        // This is not the client's fault, and the node has not read the request.
+        let why = "it uses TLS: name it with https:// in --nodes";
+        return AttemptResult::Unreachable(why.to_owned());
+    }
+    let response = Response::from_parts(head, ReplyBody::from(Full::new(body)));
+    let repairable = |retry| match retry {
+        Retry::Safe => true,
+        Retry::SameKeyOnly => request.is_idempotent(),
+        Retry::Never => false,
+    };
+    match verdict {
+        Some(RetryAdvice { code, outcome, retry }) if repairable(retry) => {
+            AttemptResult::Refused(Rejection { response, outcome, code })
+        }
+        _ => AttemptResult::Answered(response),
+    }
+}
+
+fn may_be_rejection(head: &response::Parts) -> bool {
+    let status = head.status;
+    let may_be =
+        [StatusCode::SERVICE_UNAVAILABLE, StatusCode::GATEWAY_TIMEOUT, StatusCode::BAD_REQUEST];
+    is_problem_json(&head.headers) && may_be.contains(&status)
+}
+
+fn is_problem_json(headers: &HeaderMap) -> bool {
+    let problem = b"application/problem+json";
+    let start = headers.get(CONTENT_TYPE).and_then(|value| value.as_bytes().get(..problem.len()));
+    start.is_some_and(|start| start.eq_ignore_ascii_case(problem))
+}

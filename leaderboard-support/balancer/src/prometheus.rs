@@ -1,0 +1,97 @@
+//! `GET /lb/metrics`: the balancer's counters, in Prometheus' text format. Nodes have `/metrics`.
+
+use std::sync::Once;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use bytes::Bytes;
+use leaderboard_app_http::recorder;
+use metrics::{counter, describe_counter, describe_gauge, gauge};
+use tokio::time::Instant;
+
+use super::counters::Counters;
+use super::forward::Forwarder;
+use super::node::NodeSnapshot;
+
+/// Renders the balancer's counters, which other modules keep and this one only reads.
+pub(crate) fn render(counters: &Counters, forwarder: &Forwarder, slow_start: Duration) -> Bytes {
+    describe_metrics();
+    let now = |count: &AtomicU64| count.load(Ordering::Relaxed);
+    let retries = forwarder.retries();
+    for (reason, count) in [
+        ("unreachable", &retries.unreachable),
+        ("broken", &retries.broken),
+        ("refused", &retries.refused),
+    ] {
+        counter!("balancer_retries_total", "reason" => reason).absolute(now(count));
+    }
+    counter!("balancer_requests_total").absolute(now(&counters.requests));
+    let gauges = [
+        ("balancer_requests_in_flight", &counters.in_flight),
+        ("balancer_connections", &counters.connections),
+    ];
+    for (name, count) in gauges {
+        gauge!(name).set(count.load(Ordering::Relaxed) as f64);
+    }
+    let budgets = forwarder.budgets();
+    for (of, budget) in [("reads", &budgets.reads), ("writes", &budgets.writes)] {
+        let budget = budget.snapshot(Instant::now());
+        counter!("balancer_retries_denied_total", "of" => of).absolute(budget.denied);
+        gauge!("balancer_retry_budget", "of" => of).set(budget.retries_max as f64);
+        gauge!("balancer_retry_budget_used", "of" => of).set(budget.retries as f64);
+    }
+    let mut text = recorder::render();
+    let nodes = forwarder.nodes().all();
+    let mut tell = |name, kind, help, value: fn(NodeSnapshot) -> f64| {
+        let series =
+            nodes.iter().map(|node| (node.address().to_string(), value(node.snapshot(slow_start))));
+        recorder::append_metric(&mut text, (name, kind, help), "node", series);
+    };
+    tell(
+        "balancer_node_healthy",
+        "gauge",
+        "1 while this node is in use; otherwise it is only tried after the others",
+        |now| f64::from(u8::from(now.is_healthy())),
+    );
+    tell(
+        "balancer_node_share",
+        "gauge",
+        "This node's share of the requests, relative to the other nodes; 0 while it is excluded",
+        |now| now.share,
+    );
+    tell(
+        "balancer_node_ejections_total",
+        "counter",
+        "Times that this node was excluded because a request or a probe failed",
+        |now| now.ejection.ejections as f64,
+    );
+    text.into()
+}
+
+fn describe_metrics() {
+    static ONCE: Once = Once::new();
+    ONCE.call_once(|| {
+        describe_counter!(
+            "balancer_retries_total",
+            "Tries without an answer to pass on, by reason: unreachable, broken or silent \
+             connection, refused by the node"
+        );
+        describe_counter!(
+            "balancer_retries_denied_total",
+            "Requests that were not retried because the retry budget was used up"
+        );
+        describe_gauge!(
+            "balancer_retry_budget",
+            "Retries that are allowed in ten seconds at the \
+            current load"
+        );
+        describe_gauge!("balancer_retry_budget_used", "Retries in the last ten seconds");
+        describe_counter!(
+            "balancer_requests_total",
+            "Requests from clients, without those for \
+            /lb/"
+        );
+        describe_gauge!("balancer_requests_in_flight", "Requests in progress");
+        describe_gauge!("balancer_connections", "Connected clients");
+    });
+}

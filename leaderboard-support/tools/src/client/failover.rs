@@ -1,0 +1,237 @@
+//! Requests to one address after another, and the policies for when to ask the next one.
+
+use std::cell::Cell;
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::{Method, StatusCode};
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+use tokio::time::Instant;
+
+use super::request_error::RequestError;
+use super::view::ClusterView;
+use super::{Client, parse_response};
+use crate::exit::{FAILED, Failure};
+
+/// Time limit of an address while others are left, so that a node that hangs does not keep them
+/// from answering.
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The pause before all addresses are tried again.
+const PAUSE: Duration = Duration::from_millis(200);
+
+/// When to ask the next address, besides when a request was not sent.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum RetryPolicy {
+    /// Never.
+    Once,
+    /// After a refusal without effect. An operator's request is not repeated if a node may have
+    /// carried it out, because another operator may have changed the cluster meanwhile.
+    UntilAccepted,
+    /// Also after a lost answer: for reads, and for writes with an idempotency key.
+    UntilAnswered,
+}
+
+impl RetryPolicy {
+    /// Whether another node may still carry out the request.
+    pub(crate) fn should_retry(self, request_error: &RequestError) -> bool {
+        match request_error {
+            RequestError::NotSent(_) => true,
+            RequestError::Broken(_) => self == Self::UntilAnswered,
+            RequestError::Refused(refusal) => match self {
+                Self::Once => false,
+                // This node is stopping or knows no leader, for example.
+                Self::UntilAccepted => {
+                    refusal.may_try_again && refusal.status == StatusCode::SERVICE_UNAVAILABLE
+                }
+                Self::UntilAnswered => refusal.may_try_again || refusal.unknown,
+            },
+            RequestError::Failed(_) => false,
+        }
+    }
+}
+
+impl Client {
+    /// Asks one address after another, each with a time limit, for as long as the policy allows.
+    pub(crate) async fn try_endpoints<'a, T, F>(
+        &'a self,
+        policy: RetryPolicy,
+        mut ask: impl FnMut(&'a str, Duration) -> F,
+    ) -> Result<T, RequestError>
+    where
+        F: Future<Output = Result<T, RequestError>>,
+    {
+        let mut failures = Vec::new();
+        let mut refused = None;
+        for (left, endpoint) in (0..self.endpoints.len()).rev().zip(&self.endpoints) {
+            let hurries = left > 0 && policy != RetryPolicy::Once;
+            let limit = if hurries { self.timeout.min(ATTEMPT_TIMEOUT) } else { self.timeout };
+            match ask(endpoint.as_str(), limit).await {
+                Err(request_error) if policy.should_retry(&request_error) => match request_error {
+                    RequestError::Refused(_) => refused = Some(request_error),
+                    request_error => {
+                        failures.push(format!("{endpoint}: {}", request_error.reason()))
+                    }
+                },
+                Err(RequestError::Broken(why)) => {
+                    return Err(RequestError::Broken(format!("{endpoint}: {why}")));
+                }
+                done => return done,
+            }
+        }
+        Err(refused.unwrap_or_else(|| RequestError::NotSent(failures.join("\n"))))
+    }
+
+    /// Sends a read, or a write with an idempotency key, until a node accepts it or refuses it for
+    /// good.
+    pub(crate) async fn request(
+        &self,
+        method: &Method,
+        path: &str,
+        body: Option<&Value>,
+        key: Option<&str>,
+    ) -> Result<Value, Failure> {
+        self.request_as(method, path, body, key).await
+    }
+
+    /// The same, with an answer of another type.
+    pub(crate) async fn request_as<T: DeserializeOwned>(
+        &self,
+        method: &Method,
+        path: &str,
+        body: Option<&Value>,
+        key: Option<&str>,
+    ) -> Result<T, Failure> {
+        let body = body.map(|body| Bytes::from(body.to_string()));
+        let policy = RetryPolicy::UntilAnswered;
+        let begin = Instant::now();
+        // A later refusal without effect says nothing about an earlier try whose answer was lost.
+        let unknown = Cell::new(false);
+        loop {
+            let asked = self.try_endpoints(policy, |endpoint, limit| {
+                let left = self.timeout.saturating_sub(begin.elapsed()).max(PAUSE);
+                let asked =
+                    self.request_raw(endpoint, method, path, body.clone(), key, limit.min(left));
+                let unknown = &unknown;
+                async move {
+                    asked.await.and_then(|said| parse_response(&said)).inspect_err(
+                        |request_error| {
+                            unknown.set(unknown.get() | request_error.is_outcome_unknown());
+                        },
+                    )
+                }
+            });
+            match asked.await {
+                Ok(answer) => return Ok(answer),
+                // If no node answers at all, waiting does not help.
+                Err(request_error @ RequestError::Refused(_))
+                    if policy.should_retry(&request_error)
+                        && begin.elapsed() + PAUSE < self.timeout =>
+                {
+                    tokio::time::sleep(PAUSE).await;
+                }
+                Err(request_error) => {
+                    return Err(match key {
+                        Some(key) if unknown.get() => {
+                            unknown_outcome_failure(key, &request_error.reason())
+                        }
+                        _ => request_error.to_failure(self.guessing),
+                    });
+                }
+            }
+        }
+    }
+
+    /// Sends an operator's request to the first node that accepts it.
+    pub(crate) async fn admin_request(
+        &self,
+        method: &Method,
+        path: &str,
+        body: Option<&Value>,
+        limit: Duration,
+    ) -> Result<Value, RequestError> {
+        let operated =
+            self.try_endpoints(RetryPolicy::UntilAccepted, |endpoint, patience| async move {
+                // A node that hangs must not get the request, because it could not be repeated elsewhere.
+                match self
+                    .request_json(endpoint, &Method::GET, "/livez", None, None, patience)
+                    .await
+                {
+                    Err(RequestError::Broken(why) | RequestError::NotSent(why)) => {
+                        Err(RequestError::NotSent(why))
+                    }
+                    _ => self.request_json(endpoint, method, path, body, None, limit).await,
+                }
+            });
+        operated.await
+    }
+
+    /// The view of the cluster from the first address that has one.
+    pub(crate) async fn fetch_any_view(&self) -> Result<(ClusterView, Value), Failure> {
+        let described =
+            self.try_endpoints(RetryPolicy::UntilAnswered, |endpoint, limit| async move {
+                self.fetch_view(endpoint, limit).await.map_err(RequestError::NotSent)
+            });
+        described.await.map_err(|request_error| request_error.to_failure(self.guessing))
+    }
+
+    /// The leader's view if the leader can be reached, otherwise that of the first address that
+    /// has one.
+    pub(crate) async fn fetch_leader_view(&self) -> Result<(ClusterView, Value), Failure> {
+        let (view, said) = self.fetch_any_view().await?;
+        if view.leader == Some(view.node) {
+            return Ok((view, said));
+        }
+        let leader = view.members.iter().find(|member| Some(member.id) == view.leader);
+        let Some(http) = leader.and_then(|leader| leader.http.as_deref()) else {
+            return Ok((view, said));
+        };
+        match self.fetch_view(http, self.timeout.min(ATTEMPT_TIMEOUT)).await {
+            // Seen from here, the leader's address may belong to another cluster.
+            Ok((its, said)) if its.cluster == view.cluster && !its.cluster_id_differs(&view) => {
+                Ok((its, said))
+            }
+            Ok(_) | Err(_) => Ok((view, said)),
+        }
+    }
+}
+
+/// Advice about a write that may have been carried out. Under a new key, a score could count twice.
+fn unknown_outcome_failure(key: &str, why: &str) -> Failure {
+    let message = format!(
+        "{why}\nThe outcome is unknown. You can safely repeat the command; if it is `submit`, add \
+         --idempotency-key {key}"
+    );
+    Failure { exit_code: FAILED, message }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::net::TcpListener;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn lost_write_response_advises_retry_with_same_key() {
+        let [loses, is_down] = [
+            TcpListener::bind("127.0.0.1:0").await.unwrap(),
+            TcpListener::bind("127.0.0.1:0").await.unwrap(),
+        ];
+        let endpoints =
+            [&loses, &is_down].map(|it| it.local_addr().unwrap().to_string().parse().unwrap());
+        drop(is_down);
+        let client = Client::new(endpoints.into(), Duration::from_secs(20), false, None, None);
+        let body = Value::Null;
+        let (method, key) = (Method::POST, Some("key-7"));
+        let asked = client.request(&method, "/v1/boards/b/scores", Some(&body), key);
+        let lose = async {
+            let (mut connection, _) = loses.accept().await.unwrap();
+            let mut first = [0];
+            tokio::io::AsyncReadExt::read_exact(&mut connection, &mut first).await.unwrap();
+        };
+        let (failure, ()) = tokio::join!(asked, lose);
+        let message = failure.unwrap_err().message;
+        assert!(message.contains("--idempotency-key key-7"), "{message}");
+    }
+}

@@ -1,0 +1,184 @@
+//! How far an import has come: a small file beside the imported one, until all of it has counted.
+
+use std::fs::{self, File};
+use std::io::{self, Write as _};
+use std::path::{Path, PathBuf};
+
+use leaderboard_app_score_files::{BadRow, bad_rows_header};
+use serde::{Deserialize, Serialize};
+
+use crate::exit::{FAILED, Failure};
+
+/// The place of an import in its file. The file is not needed if it is still the same up to here.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Checkpoint {
+    /// The number of rows before it.
+    pub(super) rows: u64,
+    /// The line of the last of them.
+    pub(super) line: u64,
+    /// The hash of these rows, and of what they are imported to.
+    pub(super) hash: String,
+}
+
+/// An import that has begun.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct ImportProgress {
+    /// The board and the season as a hash, and that of the file or a random text.
+    pub(super) target: String,
+    pub(super) from_line: u64,
+    pub(super) place: Checkpoint,
+    pub(super) counted: u64,
+    /// Rows that had counted in an earlier import.
+    pub(super) repeated: u64,
+    pub(super) refused: u64,
+    /// The length of the file with the bad rows.
+    pub(super) refused_bytes: u64,
+}
+
+/// The name of a file beside another one.
+pub(super) fn path_with_suffix(file: &Path, end: &str) -> PathBuf {
+    let mut name = file.file_name().unwrap_or_default().to_owned();
+    name.push(end);
+    file.with_file_name(name)
+}
+
+pub(super) fn file_failure(file: &Path, error: &io::Error) -> Failure {
+    Failure { exit_code: FAILED, message: format!("{}: {error}", file.display()) }
+}
+
+impl ImportProgress {
+    pub(super) fn read(from: &Path) -> Result<Option<Self>, Failure> {
+        match fs::read(from) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+            Err(error) => Err(file_failure(from, &error)),
+            Ok(bytes) => serde_json::from_slice(&bytes).map(Some).map_err(|error| {
+                let why = format!("{error}: delete the file to import from the beginning");
+                file_failure(from, &io::Error::new(io::ErrorKind::InvalidData, why))
+            }),
+        }
+    }
+
+    /// Fails if [`ImportProgress::write`] would, before anything has counted.
+    pub(super) fn check_writable(to: &Path) -> Result<(), Failure> {
+        let new = path_with_suffix(to, ".new");
+        Self::explain_write_error(to, fs::write(&new, b"").and_then(|()| fs::remove_file(&new)))
+    }
+
+    /// Replaces the file at once, so that a crash leaves the old one or the new one.
+    pub(super) fn write(&self, to: &Path) -> Result<(), Failure> {
+        let new = path_with_suffix(to, ".new");
+        let bytes = serde_json::to_vec(self).expect("texts and numbers are JSON");
+        Self::explain_write_error(to, fs::write(&new, bytes).and_then(|()| fs::rename(&new, to)))
+    }
+
+    fn explain_write_error(to: &Path, outcome: io::Result<()>) -> Result<(), Failure> {
+        outcome.map_err(|error| {
+            let why = format!(
+                "{error}. The import notes here how far it is. Copy the imported file to a \
+                 directory where you may write, or use `-` and standard input"
+            );
+            file_failure(to, &io::Error::new(error.kind(), why))
+        })
+    }
+}
+
+/// The file with the rows that did not count.
+pub(super) struct BadRowsFile {
+    pub(super) path: PathBuf,
+    file: Option<File>,
+    /// The new name of an earlier file.
+    earlier: Option<PathBuf>,
+}
+
+impl BadRowsFile {
+    pub(super) const fn new(path: PathBuf) -> Self {
+        Self { path, file: None, earlier: None }
+    }
+
+    /// Adds a row, after the ones that `so_far` knows of.
+    pub(super) fn add(&mut self, row: &BadRow, so_far: &mut ImportProgress) -> Result<(), Failure> {
+        let mut bytes = Vec::new();
+        if so_far.refused_bytes == 0 {
+            bytes.extend_from_slice(bad_rows_header().as_bytes());
+        }
+        row.write_csv(&mut bytes);
+        let written = self.open(so_far.refused_bytes).and_then(|file| file.write_all(&bytes));
+        written.map_err(|error| file_failure(&self.path, &error))?;
+        so_far.refused += 1;
+        so_far.refused_bytes += bytes.len() as u64;
+        Ok(())
+    }
+
+    /// Removes the file, if this import has begun it, and gives an earlier one its name back.
+    pub(super) fn discard(&self) {
+        if self.file.is_some() {
+            let _ = fs::remove_file(&self.path);
+        }
+        if let Some(earlier) = &self.earlier {
+            let _ = fs::rename(earlier, &self.path);
+        }
+    }
+
+    /// Puts the file in the place of the list that was imported, and returns the new name of that.
+    /// With the rows that have counted still in it, these would count again when the others are
+    /// corrected. If there is an error, both files keep their names.
+    pub(super) fn replace_input(&mut self, imported: &Path) -> Option<PathBuf> {
+        let mut list = Self::new(imported.to_path_buf());
+        list.rotate_previous().ok()?;
+        if fs::rename(&self.path, imported).is_err() {
+            list.discard();
+            return None;
+        }
+        self.path = imported.to_path_buf();
+        list.earlier
+    }
+
+    /// Renames the file of an earlier import, which may have corrections.
+    fn rotate_previous(&mut self) -> io::Result<()> {
+        if !self.path.exists() {
+            return Ok(());
+        }
+        let names = (1_u32..).map(|number| path_with_suffix(&self.path, &format!(".{number}")));
+        if let Some(free) = names.into_iter().find(|name| !name.exists()) {
+            fs::rename(&self.path, &free)?;
+            self.earlier = Some(free);
+        }
+        Ok(())
+    }
+
+    fn open(&mut self, end: u64) -> io::Result<&mut File> {
+        use std::io::Seek as _;
+        if self.file.is_none() {
+            if end == 0 {
+                self.rotate_previous()?;
+            }
+            let options = File::options().write(true).create(true).truncate(false).open(&self.path);
+            let mut file = options?;
+            // The rows after the noted place will be read again.
+            file.set_len(end)?;
+            file.seek(io::SeekFrom::End(0))?;
+            self.file = Some(file);
+        }
+        Ok(self.file.as_mut().expect("it was opened above"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn earlier_bad_rows_file_is_preserved() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("a.csv.refused.csv");
+        for corrections in ["first", "second"] {
+            fs::write(&path, corrections).unwrap();
+            BadRowsFile::new(path.clone())
+                .add(&BadRow::default(), &mut ImportProgress::default())
+                .unwrap();
+        }
+        let read = |end| fs::read_to_string(path_with_suffix(&path, end)).unwrap();
+        assert_eq!((read(".1"), read(".2")), ("first".into(), "second".into()));
+        assert!(read("").starts_with(&bad_rows_header()));
+    }
+}

@@ -1,0 +1,117 @@
+//! Apply lag: a node whose state machine lags behind the log does not lead while another can.
+//!
+//! The leader answers a write when its state machine has applied it, so a leader that still
+//! restores a snapshot, or applies a long log, keeps every client waiting. Such a node defers its
+//! campaign: the leader does not hand over to it, it lets an election timeout pass before it
+//! campaigns, and if it is elected all the same, it hands over to the first node that is ready. If
+//! no other node leads, it does, because a slow leader is better than none.
+//!
+//! Safety does not depend on this. The transport reports beside a peer's messages how much the peer
+//! has applied ([`Node::note_applied`]); without a report the leader assumes that the peer is
+//! ready.
+
+use super::Node;
+use super::role::{Leader, Role};
+use crate::config::Config;
+use crate::event::Event;
+use crate::log::Log;
+use crate::progress::Progress;
+use crate::types::{LogIndex, NodeId};
+
+/// Whether a state machine that has applied the log up to `applied` has loaded its state. It has if
+/// it lacks no more committed entries than may be in flight to a peer: under load, that many are
+/// never applied yet.
+pub(super) fn is_apply_caught_up(
+    log: &Log,
+    commit: LogIndex,
+    config: &Config,
+    applied: LogIndex,
+) -> bool {
+    applied >= log.base().index && log.bytes_between(applied, commit) <= config.inflight_bytes_max
+}
+
+impl Node {
+    /// Records a peer's applied index, which the peer reports beside its messages; call this before
+    /// feeding in those messages. The report is a hint, which may be late or wrong, and only a
+    /// leader uses it.
+    #[doc(alias = "report_applied")]
+    pub fn note_applied(&mut self, peer: NodeId, index: LogIndex) {
+        if let Role::Leader(leader) = &mut self.role
+            && let Some(peer) = leader.peer_mut(peer)
+        {
+            peer.applied = Some(index);
+        }
+    }
+
+    /// Whether this node's own state machine has loaded its state.
+    pub(super) fn apply_caught_up(&self) -> bool {
+        self.apply_caught_up_at(self.applied)
+    }
+
+    fn apply_caught_up_at(&self, applied: LogIndex) -> bool {
+        is_apply_caught_up(&self.log, self.commit_index, &self.config, applied)
+    }
+
+    /// The index that a peer has applied, if it is known to be still loading its state.
+    pub(super) fn applied_if_lagging(&self, peer: &Progress) -> Option<LogIndex> {
+        peer.applied.filter(|&applied| !self.apply_caught_up_at(applied))
+    }
+
+    /// Lets one election timeout pass for the other nodes, if this node has not loaded its state.
+    /// It campaigns at the next one, or as soon as it has loaded its state.
+    pub(super) fn try_defer_campaign(&mut self) -> bool {
+        if self.gave_way || self.apply_caught_up() {
+            return false;
+        }
+        self.events.push(Event::GaveWay { applied: self.applied, commit: self.commit_index });
+        self.become_follower(self.hard_state.term); // This forgets the leader, as a candidate does.
+        self.reset_election_timer();
+        self.gave_way = true;
+        true
+    }
+
+    /// Lets this node campaign as soon as it has loaded its state.
+    pub(super) fn resume_deferred_campaign(&mut self) {
+        if self.gave_way && self.apply_caught_up() {
+            self.election_deadline = self.election_deadline.min(self.now);
+        }
+    }
+
+    /// Stops giving way, because a candidate lacks entries that this node has: perhaps only this
+    /// node has them and can win. But a leader that is alive may hold a lease, which relies on the
+    /// full election timeout.
+    pub(super) fn cancel_campaign_deferral(&mut self) {
+        if !self.apply_caught_up() && !self.leader_is_alive() {
+            let soon = self.now.after(self.config.heartbeat_interval);
+            self.election_deadline = self.election_deadline.min(soon);
+            self.gave_way = true;
+        }
+    }
+
+    /// Hands leadership to a node that is known to be ready, if this leader has still much to apply
+    /// when its first entry is committed. It tries this once: if the target does not take over,
+    /// this leader goes on.
+    pub(super) fn transfer_if_apply_lags(&mut self) {
+        let Role::Leader(leader) = &self.role else {
+            return;
+        };
+        let opening = leader.opening;
+        let behind =
+            self.applied < opening && opening <= self.commit_index && !self.apply_caught_up();
+        if leader.gave_way || !behind {
+            return;
+        }
+        let is_ready =
+            |peer: &&Progress| peer.applied.is_some() && self.applied_if_lagging(peer).is_none();
+        let able = leader.peers.iter().filter(|peer| self.can_take_over(peer));
+        let Some(to) = able.filter(is_ready).max_by_key(|peer| peer.match_index) else {
+            return;
+        };
+        let to = to.id;
+        if self.start_transfer(Some(to)).is_ok()
+            && let Role::Leader(Leader { gave_way, .. }) = &mut self.role
+        {
+            *gave_way = true;
+        }
+    }
+}

@@ -1,0 +1,166 @@
+//! The checks that every message passes first: the node drops nonsense and late messages, and
+//! adopts a newer term (Figure 2, rules for all servers).
+
+use super::Node;
+use crate::entry::Entry;
+use crate::event::Ignored;
+use crate::message::{AppendOutcome, BallotKind, Envelope, Message, Round};
+use crate::origin::Origin;
+use crate::types::{INDEX_MAX, LogIndex, LogPosition, NodeId, TERM_MAX, Term, Timestamp};
+
+/// A term this far above this node's is damage, not an election: terms rise by one at a time.
+const TERM_JUMP_MAX: u64 = 1 << 32;
+
+impl Node {
+    /// Checks a message, adopts a newer term (Figure 2, rules for all servers), and dispatches the
+    /// message to its handler.
+    pub(super) fn on_message(&mut self, origin: Origin, envelope: Envelope) {
+        if let Some(why) = self.precheck_message(origin, &envelope) {
+            return self.report_ignored(Some(envelope.from), why);
+        }
+        let Envelope { group: _, from, to: _, term, incarnation, message } = envelope;
+        self.track_peer_disk(from, origin, incarnation);
+        if term < self.hard_state.term {
+            return self.on_stale_term(from, message);
+        }
+        if term > self.hard_state.term {
+            self.become_follower(term);
+        }
+        if matches!(message, Message::AppendEntries { .. } | Message::InstallSnapshot { .. }) {
+            // The log belongs to this leader's cluster before it has the entry that names it.
+            self.cluster = self.cluster.or(origin.cluster);
+        }
+        match message {
+            Message::RequestVote { ballot, last } => {
+                self.on_request_vote(from, origin, ballot, last);
+            }
+            Message::RequestVoteReply { ballot, granted } => {
+                self.on_request_vote_reply(from, ballot, granted);
+            }
+            Message::AppendEntries { prev, entries, commit, round } => {
+                self.on_append_entries(from, prev, entries, commit, round);
+            }
+            Message::AppendEntriesReply { round, outcome } => {
+                self.on_append_entries_reply(from, round, outcome);
+            }
+            Message::ReadIndex { ticket, lease } => self.on_read_index(from, ticket, lease),
+            Message::ReadIndexReply { ticket, index } => {
+                self.on_read_index_reply(from, ticket, index);
+            }
+            Message::InstallSnapshot { snapshot } => self.on_install_snapshot(from, snapshot),
+            Message::SnapshotRequest { snapshot, offset } => {
+                self.on_snapshot_request(from, snapshot, offset);
+            }
+            Message::SnapshotChunk { snapshot, offset, bytes } => {
+                self.on_snapshot_chunk(from, snapshot, offset, bytes);
+            }
+            Message::TimeoutNow => self.on_timeout_now(from),
+        }
+    }
+
+    /// Returns why a message must not change anything, not even the term.
+    fn precheck_message(&self, origin: Origin, envelope: &Envelope) -> Option<Ignored> {
+        let Envelope { group, from, to, term, incarnation, message } = envelope;
+        if *group != self.config.group || *to != self.config.id || *from == self.config.id {
+            return Some(Ignored::Misdirected);
+        }
+        if *term > TERM_MAX || term.0 > self.hard_state.term.0.saturating_add(TERM_JUMP_MAX) {
+            return Some(Ignored::AbsurdTerm);
+        }
+        if let Some(why) = self.check_origin(origin, envelope) {
+            return Some(why);
+        }
+        if *incarnation < self.incarnation_of(*from, origin) {
+            return Some(Ignored::StaleIncarnation);
+        }
+        match message {
+            // A node that hears from a leader does not help to depose it (thesis §4.2.3, §9.6),
+            // unless that leader has agreed.
+            Message::RequestVote { ballot, .. }
+                if *term >= self.hard_state.term
+                    && ballot.kind != BallotKind::Transfer
+                    && self.leader_is_alive() =>
+            {
+                Some(Ignored::LeaderIsAlive)
+            }
+            Message::RequestVote { .. } if !self.may_vote(origin) => Some(Ignored::NotAdmitted),
+            Message::AppendEntries { prev, entries, .. }
+                if !is_well_formed(*prev, entries, *term) =>
+            {
+                Some(Ignored::Malformed)
+            }
+            Message::InstallSnapshot { snapshot } if !snapshot.base.is_valid_in_term(*term) => {
+                Some(Ignored::Malformed)
+            }
+            _ => None,
+        }
+    }
+
+    /// Handles a message of an earlier term. A request is answered with the current term, so that
+    /// its sender stops asking (§5.1); an answer is dropped.
+    fn on_stale_term(&mut self, from: NodeId, message: Message) {
+        match message {
+            Message::RequestVote { ballot, .. } => {
+                self.send(from, Message::RequestVoteReply { ballot, granted: false });
+            }
+            Message::ReadIndex { ticket, .. } => {
+                self.send(from, Message::ReadIndexReply { ticket, index: None });
+            }
+            // This must not look like an answer to a request of the current term: the same sender
+            // may lead that one, too, and its rounds have the same numbers in every term.
+            Message::AppendEntries { .. } | Message::InstallSnapshot { .. } => {
+                let (round, prev, hint) = (Round(0), LogIndex(0), LogPosition::ZERO);
+                let outcome = AppendOutcome::Refused { prev, hint };
+                self.send(from, Message::AppendEntriesReply { round, outcome });
+            }
+            // The content of a snapshot does not depend on the term.
+            Message::SnapshotRequest { snapshot, offset } => {
+                return self.on_snapshot_request(from, snapshot, offset);
+            }
+            Message::SnapshotChunk { snapshot, offset, bytes } => {
+                return self.on_snapshot_chunk(from, snapshot, offset, bytes);
+            }
+            Message::RequestVoteReply { .. }
+            | Message::AppendEntriesReply { .. }
+            | Message::ReadIndexReply { .. }
+            | Message::TimeoutNow => {}
+        }
+        self.report_ignored(Some(from), Ignored::StaleTerm);
+    }
+}
+
+/// Whether a leader of `term` could send these entries after `prev`.
+fn is_well_formed(prev: LogPosition, entries: &[Entry], term: Term) -> bool {
+    let mut before = (prev, Timestamp::default());
+    let end = prev.index.0.saturating_add(entries.len() as u64);
+    if prev.term > term || end > INDEX_MAX.0 {
+        return false;
+    }
+    entries.iter().all(|entry| {
+        let (last, time) = core::mem::replace(&mut before, (entry.position(), entry.timestamp));
+        entry.index == last.index.next()
+            && entry.term >= last.term
+            && entry.term <= term
+            && entry.timestamp >= time
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::entry::Payload;
+
+    #[test]
+    fn entries_beyond_max_index_are_malformed() {
+        let entry = |index| Entry {
+            index: LogIndex(index),
+            term: Term(1),
+            timestamp: Timestamp(0),
+            payload: Payload::Noop,
+        };
+        let last = INDEX_MAX.0;
+        let behind = |index| LogPosition::new(Term(1), LogIndex(index));
+        assert!(is_well_formed(behind(last - 1), &[entry(last)], Term(1)));
+        assert!(!is_well_formed(behind(last), &[entry(last + 1)], Term(1)));
+    }
+}

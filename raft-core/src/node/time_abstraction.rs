@@ -1,0 +1,51 @@
+//! Time abstraction: removes time from a node's state, for model checkers, which try every order of
+//! events instead of measuring time.
+//!
+//! With time, a node would have infinitely many states, but the order of two moments matters only
+//! in a few places. [`Node::normalize_time`] moves every moment that a node remembers: either it has
+//! passed, or its [`Alarm`] will ring, each alarm at its own moment. So the caller decides which
+//! alarm rings next, without moving any other, and can try every order in which alarms can ring.
+
+use super::Node;
+use super::role::Role;
+use crate::alarm::{Alarm, TimeNormalizer};
+use crate::random::Random;
+
+impl Node {
+    /// Time abstraction for model checking: normalizes every deadline of this node. One that has
+    /// expired when `passed` fires, or by [`Alarm::ORIGIN`] if that is `None`, moves to the past;
+    /// any other moves to where its [`Alarm`] fires (so a deadline that was set just now expires
+    /// only in the next call). This also resets the random numbers, and sets the clock to
+    /// [`Alarm::ORIGIN`].
+    ///
+    /// # Panics
+    /// If leases are on: a lease is made of nothing but time.
+    #[doc(alias("normalize_time", "time abstraction"))]
+    pub fn forget_time(&mut self, passed: Option<Alarm>) {
+        assert!(self.config.lease_clock_drift_ppm.is_none(), "a lease is made of time");
+        let passed = passed.map_or(Alarm::ORIGIN, Alarm::rings_at);
+        let forgetting = TimeNormalizer { passed };
+        let timeout = self.config.election_timeout;
+        self.now = Alarm::ORIGIN;
+        self.random = Random::new(0);
+        forgetting.map_deadline(&mut self.sticky_until, Alarm::Patience);
+        forgetting.map_deadline(&mut self.election_deadline, Alarm::Election);
+        forgetting.map_deadline(&mut self.campaigns_from, Alarm::Election);
+        self.patient_reads.iter_mut().for_each(|read| read.normalize_time(forgetting));
+        self.snapshots.normalize_time(forgetting, timeout);
+        self.outbox.normalize_time(forgetting, timeout);
+        match &mut self.role {
+            Role::Follower(follower) => follower.reads.normalize_time(forgetting),
+            Role::PreCandidate(_) | Role::Candidate(_) => {}
+            Role::Leader(leader) => {
+                forgetting.map_deadline(&mut leader.heartbeat_due, Alarm::Heartbeat);
+                leader.lease.clear();
+                if let Some(transfer) = &mut leader.transfer {
+                    forgetting.map_deadline(&mut transfer.deadline, Alarm::Transfer);
+                }
+                leader.peers.iter_mut().for_each(|peer| peer.normalize_time(forgetting, timeout));
+            }
+        }
+        self.debug_check_invariants();
+    }
+}

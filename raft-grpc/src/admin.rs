@@ -1,0 +1,404 @@
+//! Admin requests: membership changes, leadership transfers and snapshots. Requests wait in a short
+//! queue for the driver, which passes them to the node and returns the results. Membership changes
+//! and transfers go through the leader's queue; `requests/admin.rs` forwards them from other nodes.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use raft_core::{
+    ChangeOutcome, Event, Fate, LogIndex, LogPosition, Membership, NodeId, PeerPace, PeerStatus,
+    SnapshotId, Status, TransferRefusal,
+};
+use tokio::sync::{Semaphore, mpsc, oneshot};
+use tokio::time::{Instant, timeout_at};
+
+use crate::config::is_valid_contact;
+
+mod error;
+
+pub use error::{Lag, OrderError};
+
+/// The maximum number of requests in the queue, including those that a node retries until they are
+/// possible. Operators do not need more at a time.
+pub(crate) const ORDERS_MAX: usize = 64;
+
+/// How long to wait before a request that is not possible yet is retried.
+const RETRY_PAUSE: Duration = Duration::from_millis(50);
+
+/// No retry begins with less time left: it might time out, and then the caller would learn neither
+/// the reason of the refusals nor that nothing was done.
+const RETRY_TIME_MIN: Duration = Duration::from_millis(100);
+
+/// How long a leadership transfer waits for a voter that can take over.
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The pause before a purge of the log that failed is retried.
+const FORGET_PAUSE: Duration = Duration::from_secs(10);
+
+/// How many entries a learner may lack when it becomes a voter.
+const LAG_MAX: u64 = 1000;
+
+/// A request that only the leader can carry out.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum LeaderRequest {
+    Change(MembershipEdit),
+    /// The new leader, or `None` for the voter that has most of the log.
+    Transfer(Option<NodeId>),
+}
+
+impl LeaderRequest {
+    /// The condition of a removal.
+    pub(crate) fn as_of(&self) -> Option<LogIndex> {
+        if let Self::Change(MembershipEdit::Remove(_, index)) = self { *index } else { None }
+    }
+
+    pub(crate) fn with_as_of(self, index: Option<LogIndex>) -> Self {
+        match self {
+            Self::Change(MembershipEdit::Remove(id, _)) => {
+                Self::Change(MembershipEdit::Remove(id, index))
+            }
+            other => other,
+        }
+    }
+}
+
+/// For log lines: omits the address and the note, which come from other nodes.
+impl fmt::Display for LeaderRequest {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Change(MembershipEdit::AddLearner { id, .. }) => write!(f, "add {id}"),
+            Self::Change(MembershipEdit::Promote(id)) => write!(f, "promote {id}"),
+            Self::Change(MembershipEdit::Remove(id, _)) => write!(f, "remove {id}"),
+            Self::Change(MembershipEdit::SetVoters(ids)) => {
+                f.write_str("let only these vote:")?;
+                ids.iter().try_for_each(|id| write!(f, " {id}"))
+            }
+            Self::Transfer(Some(to)) => write!(f, "transfer leadership to {to}"),
+            Self::Transfer(None) => write!(f, "transfer leadership"),
+        }
+    }
+}
+
+/// The result of a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum AdminOutcome {
+    /// The membership change is committed.
+    MembersChanged,
+    /// This node leads now.
+    NewLeader(NodeId),
+}
+
+/// One change of the members.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum MembershipEdit {
+    /// Adds a node as a learner. Its address and note are used until the node sends its own.
+    AddLearner { id: NodeId, address: String, note: String },
+    /// Makes a learner a voter.
+    Promote(NodeId),
+    /// Removes a member; with an index, only if the members have not changed after it.
+    Remove(NodeId, Option<LogIndex>),
+    /// Makes exactly these members the voters, and removes the other voters.
+    SetVoters(Vec<NodeId>),
+}
+
+impl MembershipEdit {
+    /// The learners that the change makes voters.
+    pub(crate) fn promoted_learners<'a>(
+        &'a self,
+        now: &'a Membership,
+    ) -> impl Iterator<Item = NodeId> + 'a {
+        let wanted = match self {
+            Self::Promote(id) => std::slice::from_ref(id),
+            Self::SetVoters(ids) => ids,
+            Self::AddLearner { .. } | Self::Remove(..) => &[],
+        };
+        wanted.iter().copied().filter(|id| now.target().learners().contains(id))
+    }
+}
+
+/// A request in the driver's queue.
+#[derive(Debug)]
+pub(crate) enum AdminRequest {
+    Change(MembershipEdit, Answer<()>),
+    /// The new leader, or `None` for the voter that has most of the log. Answered when another node
+    /// leads.
+    Transfer(Option<NodeId>, Answer<NodeId>),
+    Snapshot(Answer<SnapshotId>),
+    /// Answered with whether the log was written again: not if there is no room on the disk.
+    PurgeLog(Answer<bool>),
+}
+
+/// The sender of a request's answer.
+pub(crate) type Answer<T> = oneshot::Sender<Result<T, OrderError>>;
+
+/// The members after a change, or `None` if nothing would change.
+pub(crate) fn target_membership(
+    now: &Membership,
+    edit: &MembershipEdit,
+) -> Result<Option<Membership>, OrderError> {
+    // A joint configuration counts as its target; the node refuses changes until the joint phase is
+    // over.
+    let now = now.target();
+    let (mut voters, mut learners) = (now.voters().to_vec(), now.learners().to_vec());
+    match *edit {
+        MembershipEdit::AddLearner { id, .. } if now.contains(id) => return Ok(None),
+        MembershipEdit::AddLearner { id, .. } => learners.push(id),
+        MembershipEdit::SetVoters(ref wanted) => {
+            if let Some(stranger) = wanted.iter().find(|id| !now.contains(**id)) {
+                return Err(OrderError::NotAMember(*stranger));
+            }
+            let Some(_) = wanted.first() else { return Err(OrderError::LastVoter(voters[0])) };
+            if voters.iter().all(|id| wanted.contains(id))
+                && wanted.iter().all(|id| now.is_voter(*id))
+            {
+                return Ok(None);
+            }
+            learners.retain(|learner| !wanted.contains(learner));
+            voters.clone_from(wanted);
+            voters.sort_unstable();
+            voters.dedup();
+        }
+        MembershipEdit::Promote(id) if !now.contains(id) => return Err(OrderError::NotAMember(id)),
+        MembershipEdit::Promote(id) if now.is_voter(id) => return Ok(None),
+        MembershipEdit::Promote(id) => {
+            learners.retain(|&learner| learner != id);
+            voters.push(id);
+        }
+        MembershipEdit::Remove(id, _) if !now.contains(id) => return Ok(None),
+        MembershipEdit::Remove(id, _) => {
+            learners.retain(|&learner| learner != id);
+            voters.retain(|&voter| voter != id);
+            if voters.is_empty() {
+                return Err(OrderError::LastVoter(id));
+            }
+        }
+    }
+    let target = Membership::from_parts(voters, [], learners);
+    // A change of a valid membership gives a valid one.
+    Ok(target.ok())
+}
+
+/// Whether this learner has enough of the leader's log to become a voter.
+pub(crate) fn check_caught_up(leader: &Status, id: NodeId) -> Result<(), OrderError> {
+    let lag = match leader.peers.iter().find(|peer| peer.id == id) {
+        Some(PeerStatus { recently_active: true, pace: PeerPace::Snapshot { held }, .. }) => {
+            Lag::Snapshot { held: *held }
+        }
+        Some(PeerStatus { recently_active: true, loading: Some(applied), .. }) => {
+            Lag::Loading { applied: *applied, commit: leader.commit }
+        }
+        Some(PeerStatus { recently_active: true, match_index, pace, .. }) => {
+            let missing = leader.last.index.0.saturating_sub(match_index.0);
+            let knows_members = *match_index >= leader.membership_index;
+            if missing <= LAG_MAX && *pace == PeerPace::Replicate && knows_members {
+                return Ok(());
+            }
+            Lag::Entries(missing)
+        }
+        Some(_) | None => Lag::Silent,
+    };
+    Err(OrderError::NotCaughtUp { id, lag })
+}
+
+/// Membership changes in progress. If this node stops, their callers get the answer that the
+/// outcome is unknown.
+#[derive(Debug, Default)]
+pub(crate) struct PendingChanges {
+    waiting: BTreeMap<LogPosition, Answer<()>>,
+}
+
+impl PendingChanges {
+    /// Registers a change that the node has started.
+    pub(crate) fn register(&mut self, change: LogPosition, answer: Answer<()>) {
+        self.waiting.insert(change, answer);
+    }
+
+    /// Answers the caller of a change that has ended.
+    pub(crate) fn on_outcome(&mut self, outcome: ChangeOutcome) {
+        let ChangeOutcome { change, fate } = outcome;
+        if let Some(answer) = self.waiting.remove(&change) {
+            let end = match fate {
+                Fate::Committed => Ok(()),
+                Fate::Superseded => Err(OrderError::Superseded),
+                Fate::Unknown => Err(OrderError::Unknown),
+            };
+            let _ = answer.send(end); // The caller may have given up.
+        }
+    }
+}
+
+impl Drop for PendingChanges {
+    fn drop(&mut self) {
+        for (_, answer) in std::mem::take(&mut self.waiting) {
+            let _ = answer.send(Err(OrderError::Unknown)); // The caller may have given up.
+        }
+    }
+}
+
+/// Leadership transfers in progress. If this node stops, their callers get the answer that the
+/// outcome is unknown.
+#[derive(Debug, Default)]
+pub(crate) struct PendingTransfer {
+    waiting: Vec<Answer<NodeId>>,
+    /// The node that should take over.
+    target: Option<NodeId>,
+}
+
+impl PendingTransfer {
+    /// Registers a transfer that the node has started.
+    pub(crate) fn register(&mut self, answer: Answer<NodeId>) {
+        self.waiting.retain(|waiting| !waiting.is_closed());
+        self.waiting.push(answer);
+    }
+
+    /// Answers the callers when an event shows how the transfer ended.
+    pub(crate) fn on_event(&mut self, own: NodeId, event: &Event) {
+        let end = match (event, self.target) {
+            (Event::TransferStarted { to }, _) => {
+                self.target = Some(*to);
+                return;
+            }
+            (Event::Role { leader: Some(leader), .. }, Some(_)) if *leader != own => Ok(*leader),
+            // The target did not campaign, or it lost and this node was elected again.
+            (Event::TransferFailed { .. } | Event::Role { leader: Some(_), .. }, Some(to)) => {
+                Err(OrderError::DidNotTakeOver(to))
+            }
+            _ => return,
+        };
+        self.target = None;
+        for answer in self.waiting.drain(..) {
+            let _ = answer.send(end.clone()); // The caller may have given up.
+        }
+    }
+}
+
+impl Drop for PendingTransfer {
+    fn drop(&mut self) {
+        for answer in self.waiting.drain(..) {
+            let _ = answer.send(Err(OrderError::Unknown)); // The caller may have given up.
+        }
+    }
+}
+
+/// The sender for admin requests.
+#[derive(Clone, Debug)]
+pub(crate) struct AdminSender {
+    queue: mpsc::Sender<AdminRequest>,
+    room: Arc<Semaphore>,
+}
+
+impl AdminSender {
+    /// Creates the sender for this queue.
+    pub(crate) fn new(queue: mpsc::Sender<AdminRequest>) -> Self {
+        Self { queue, room: Arc::new(Semaphore::new(ORDERS_MAX)) }
+    }
+
+    /// Carries out a request on this node, which should be the leader.
+    pub(crate) async fn execute(
+        &self,
+        wanted: &LeaderRequest,
+        deadline: Instant,
+    ) -> Result<AdminOutcome, OrderError> {
+        let _room = self.room.try_acquire().map_err(|_| OrderError::Busy)?;
+        if let LeaderRequest::Change(MembershipEdit::AddLearner { address, note, .. }) = wanted
+            && !is_valid_contact(address, note)
+        {
+            return Err(OrderError::BadAddress(address.chars().take(100).collect()));
+        }
+        match wanted {
+            LeaderRequest::Change(edit) => {
+                self.change_members(edit, deadline).await.map(|()| AdminOutcome::MembersChanged)
+            }
+            LeaderRequest::Transfer(to) => {
+                self.transfer(*to, deadline).await.map(AdminOutcome::NewLeader)
+            }
+        }
+    }
+
+    /// Changes the members as soon as the node accepts the change.
+    async fn change_members(
+        &self,
+        edit: &MembershipEdit,
+        deadline: Instant,
+    ) -> Result<(), OrderError> {
+        loop {
+            let end =
+                self.submit(|answer| AdminRequest::Change(edit.clone(), answer), deadline).await;
+            if !(end.as_ref().is_err_and(OrderError::is_transient)
+                && pause_for_retry(deadline).await)
+            {
+                return end;
+            }
+        }
+    }
+
+    /// Transfers leadership, and waits until another node leads.
+    async fn transfer(&self, to: Option<NodeId>, deadline: Instant) -> Result<NodeId, OrderError> {
+        // A newly elected leader has not heard from all voters yet.
+        let patient_until = deadline.min(Instant::now() + TRANSFER_TIMEOUT);
+        loop {
+            let end = self.submit(|answer| AdminRequest::Transfer(to, answer), deadline).await;
+            let until = match end {
+                Err(OrderError::Transfer(TransferRefusal::AlreadyLeads)) => {
+                    return to.map_or(end, Ok);
+                }
+                Err(OrderError::Transfer(TransferRefusal::NotAlive)) => patient_until,
+                // This leader continues to lead meanwhile.
+                Err(OrderError::NotCaughtUp { .. }) => deadline,
+                _ => return end,
+            };
+            if !pause_for_retry(until).await {
+                return end;
+            }
+        }
+    }
+
+    /// Takes a snapshot.
+    pub(crate) async fn snapshot(&self, deadline: Instant) -> Result<SnapshotId, OrderError> {
+        self.submit(AdminRequest::Snapshot, deadline).await
+    }
+
+    /// Deletes the entries that both snapshots replace, as soon as there is room for the others.
+    pub(crate) async fn purge_log(&self, deadline: Instant) -> Result<(), OrderError> {
+        while !self.submit(AdminRequest::PurgeLog, deadline).await? {
+            if Instant::now() + FORGET_PAUSE >= deadline {
+                return Err(OrderError::Timeout);
+            }
+            tokio::time::sleep(FORGET_PAUSE).await;
+        }
+        Ok(())
+    }
+
+    async fn submit<T>(
+        &self,
+        order: impl FnOnce(Answer<T>) -> AdminRequest,
+        deadline: Instant,
+    ) -> Result<T, OrderError> {
+        let (answer, answered) = oneshot::channel();
+        self.queue.try_send(order(answer)).map_err(|error| match error {
+            mpsc::error::TrySendError::Full(_) => OrderError::Busy,
+            mpsc::error::TrySendError::Closed(_) => OrderError::ShuttingDown,
+        })?;
+        match timeout_at(deadline, answered).await {
+            Ok(Ok(end)) => end,
+            // The request was not started: the driver answers started ones even when it ends.
+            Ok(Err(_dropped)) => Err(OrderError::ShuttingDown),
+            Err(_elapsed) => Err(OrderError::Timeout),
+        }
+    }
+}
+
+/// Pauses before a retry, and returns whether there is time for one.
+async fn pause_for_retry(deadline: Instant) -> bool {
+    if Instant::now() + RETRY_PAUSE + RETRY_TIME_MIN >= deadline {
+        return false;
+    }
+    tokio::time::sleep(RETRY_PAUSE).await;
+    // On a busy machine the pause may have been much longer.
+    Instant::now() + RETRY_TIME_MIN < deadline
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,191 @@
+//! The errors of admin requests.
+
+use std::fmt;
+
+use raft_core::{ChangeRefusal, LogIndex, NodeId, TransferRefusal};
+
+/// Admin request error: why a membership change, a leadership transfer, a snapshot or a purge of
+/// the log failed.
+#[doc(alias = "AdminError")]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum OrderError {
+    /// Only the leader can carry out the request, and no leader was found in time; or the leader
+    /// runs an older version that accepts no forwarded requests.
+    #[error("only the leader can do it; {}", leader_hint(.leader))]
+    NotLeader {
+        /// The current leader, as far as this node knows.
+        leader: Option<NodeId>,
+    },
+    /// This membership change is not possible now.
+    #[error("{0}")]
+    Change(ChangeRefusal),
+    /// This leadership transfer is not possible now.
+    #[error("{0}")]
+    Transfer(TransferRefusal),
+    /// A learner that lacks too much of the leader's log cannot become a voter yet: the cluster
+    /// might commit nothing until it has caught up. A voter that has not applied the committed
+    /// entries cannot lead yet: it could not answer requests.
+    #[error("{id} has not caught up yet: {lag}")]
+    NotCaughtUp {
+        /// The learner, or the voter that was to lead.
+        id: NodeId,
+        /// The lag of the node.
+        lag: Lag,
+    },
+    /// The node is not a member.
+    #[error("{0} is not a member; add it first")]
+    NotAMember(NodeId),
+    /// Removal in progress: the node was removed just now, and this leader is still informing it.
+    /// If it came back without its log now, the leader would rely on its old progress. Try again in
+    /// a moment.
+    #[doc(alias = "RemovalInProgress")]
+    #[error("{0} is still being removed; try again in a moment")]
+    Leaving(NodeId),
+    /// Directory id mismatch: the member with this node id has another data directory than the node
+    /// at the given address.
+    #[doc(alias = "DirectoryIdMismatch")]
+    #[error(
+        "{0} is a member, and the node at that address has another data directory or does not answer; to replace the \
+         member, remove it first, and add it again"
+    )]
+    LostDirectory(NodeId),
+    /// Upgrade required: a node that joined can vote only if the log has its directory id, which a
+    /// member on an older release would drop.
+    #[doc(alias = "UpgradeRequired")]
+    #[error("{id} cannot vote yet: {older} runs an older program; upgrade all members first")]
+    OlderMember {
+        /// The learner.
+        id: NodeId,
+        /// A member that must be upgraded.
+        older: NodeId,
+    },
+    /// The node is the only voter, so nobody could vote after its removal.
+    #[error("{0} is the only voter and cannot be removed")]
+    LastVoter(NodeId),
+    /// Leadership transfer failed: the target did not take over in time, so the old leader
+    /// continues, or was elected again. A node that was only slow may still start the election that
+    /// it was asked for.
+    #[doc(alias = "TransferFailed")]
+    #[error("{0} did not take over; check that it is running and has caught up")]
+    DidNotTakeOver(NodeId),
+    /// The change was started, but another leader's log replaced it: it has no effect.
+    #[error("the leader changed and dropped the operation; try again")]
+    Superseded,
+    /// The request may have been started, and its outcome is not known here: the leader changed or
+    /// stopped, or the connection to it broke.
+    #[error("the outcome of the operation is unknown; check the members and the leader")]
+    Unknown,
+    /// The request did not finish in time, and may still take effect.
+    #[error("the operation timed out and may still take effect; check the members and the leader")]
+    Timeout,
+    /// The address is invalid.
+    #[error("{0:?} is not an address: write HOST:PORT")]
+    BadAddress(String),
+    /// Too many requests are waiting already.
+    #[error("too many operations are waiting; try again later")]
+    Busy,
+    /// This node is stopping.
+    #[error("the node is shutting down; ask another one")]
+    ShuttingDown,
+    /// The state machine has nothing to snapshot yet, or the disk has no space for the snapshot.
+    #[error("no snapshot was taken: {0}")]
+    NoSnapshot(&'static str),
+    /// The leader runs another version, and refused the request for a reason that this version does
+    /// not know.
+    #[error("the leader refused it: {0}")]
+    Other(String),
+}
+
+/// The lag of a node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Lag {
+    /// Unreachable: the node does not answer.
+    #[doc(alias = "Unreachable")]
+    Silent,
+    /// The node lacks so many entries.
+    Entries(u64),
+    /// The node is fetching a snapshot.
+    Snapshot {
+        /// How many bytes of the snapshot it has.
+        held: u64,
+    },
+    /// Apply lag: the node has the log, but its state machine is still restoring a snapshot or
+    /// applying a long log.
+    #[doc(alias = "ApplyLag")]
+    Loading {
+        /// The last index that the node has applied.
+        applied: LogIndex,
+        /// The last committed index.
+        commit: LogIndex,
+    },
+}
+
+impl fmt::Display for Lag {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Silent => {
+                f.write_str("it does not answer; see that it runs at that address with that number, was told to join, and has the same cluster name: its log says more")
+            }
+            Self::Entries(missing) => write!(f, "it lacks {missing} entries"),
+            Self::Snapshot { held } => {
+                write!(f, "it fetches a snapshot, and has {held} bytes of it")
+            }
+            Self::Loading { applied, commit } => write!(
+                f,
+                "it is loading its state, and has applied the log up to index {applied} of {commit}"
+            ),
+        }
+    }
+}
+
+fn leader_hint(leader: &Option<NodeId>) -> String {
+    leader.map_or_else(|| "none was found in time".to_owned(), |leader| format!("ask {leader}"))
+}
+
+impl From<ChangeRefusal> for OrderError {
+    fn from(why: ChangeRefusal) -> Self {
+        match why {
+            ChangeRefusal::NotLeader { hint } => Self::NotLeader { leader: hint },
+            why => Self::Change(why),
+        }
+    }
+}
+
+impl From<TransferRefusal> for OrderError {
+    fn from(why: TransferRefusal) -> Self {
+        match why {
+            TransferRefusal::NotLeader { hint } => Self::NotLeader { leader: hint },
+            TransferRefusal::Loading { to: id, applied, commit } => {
+                Self::NotCaughtUp { id, lag: Lag::Loading { applied, commit } }
+            }
+            why => Self::Transfer(why),
+        }
+    }
+}
+
+impl OrderError {
+    /// Whether the request may have taken effect, or still may. After any other error it has no
+    /// effect.
+    #[must_use]
+    pub fn may_have_effect(&self) -> bool {
+        matches!(self, Self::Unknown | Self::Timeout | Self::DidNotTakeOver(_))
+    }
+
+    /// Whether a retry may succeed soon.
+    pub(super) fn is_transient(&self) -> bool {
+        matches!(
+            self,
+            Self::Change(
+                ChangeRefusal::InFlight { .. }
+                    | ChangeRefusal::NoCommitInTermYet
+                    | ChangeRefusal::WouldLoseQuorum { .. }
+                    | ChangeRefusal::Transferring { .. }
+            ) | Self::Superseded
+                | Self::Leaving(_)
+                | Self::OlderMember { .. }
+                | Self::NotCaughtUp { .. }
+        )
+    }
+}

@@ -1,0 +1,139 @@
+//! Admin requests in the driver: membership changes, leadership transfers and snapshots.
+
+use raft_core::{
+    ChangeRefusal, Instant as Moment, LogIndex, LogPosition, RoleKind, SnapshotId, TransferRefusal,
+};
+
+use super::Driver;
+use crate::admin::{
+    AdminRequest, Answer, MembershipEdit, OrderError, check_caught_up, target_membership,
+};
+
+impl Driver {
+    pub(super) fn complete_snapshot_requests(
+        &mut self,
+        snapshot: Option<SnapshotId>,
+        else_why: &'static str,
+    ) {
+        for answer in self.state.awaits_snapshot.drain(..) {
+            // The caller may have given up.
+            let _ = answer.send(snapshot.ok_or(OrderError::NoSnapshot(else_why)));
+        }
+    }
+
+    /// Carries out an operator's request, or starts to.
+    pub(super) fn handle_admin(&mut self, now: Moment, order: AdminRequest) {
+        match order {
+            AdminRequest::Change(edit, answer) => match self.begin_change(now, &edit) {
+                Ok(change) => {
+                    // Even if the node is a member already: the leader that first got the address
+                    // may be gone.
+                    if let MembershipEdit::AddLearner { id, address, note } = &edit {
+                        self.identity.book.set(*id, address, note);
+                    }
+                    match change {
+                        Some(change) => self.state.changes.register(change, answer),
+                        None => drop(answer.send(Ok(()))),
+                    }
+                }
+                Err(why) => drop(answer.send(Err(why))),
+            },
+            AdminRequest::Transfer(to, answer) => match self.node.transfer_leadership(now, to) {
+                Ok(_) => self.state.transfer.register(answer),
+                // The same transfer is already in progress.
+                Err(TransferRefusal::InFlight { to: target })
+                    if to.is_none_or(|to| to == target) =>
+                {
+                    self.state.transfer.register(answer);
+                }
+                Err(why) => drop(answer.send(Err(why.into()))),
+            },
+            AdminRequest::Snapshot(answer) => {
+                self.state.snapshot_due = true;
+                // While a snapshot is in progress, requests whose callers have given up must not
+                // accumulate.
+                self.state.wants_snapshot.retain(|waiting| !waiting.is_closed());
+                self.state.wants_snapshot.push(answer);
+            }
+            AdminRequest::PurgeLog(answer) => self.purge_log(answer),
+        }
+    }
+
+    /// Purges the log: rewrites it from the older snapshot on, so that the files with earlier
+    /// entries are deleted. Then answers whether it was possible.
+    fn purge_log(&mut self, answer: Answer<bool>) {
+        let held = self.wal.snapshots().held();
+        let [.., older, _] = &held[..] else {
+            let why = OrderError::NoSnapshot("there is only one");
+            let _ = answer.send(Err(why)); // The caller may have given up.
+            return;
+        };
+        // In memory, the node may keep more entries for its peers.
+        self.wal.compact(older.base.clone());
+        // The log must have all entries of the node, and begin after its base.
+        self.node.poll(&mut self.state.output);
+        self.dispatch_output();
+        let first = older.index().max(self.node.status().base.index).next();
+        let entry = |index| self.node.entry(LogIndex(index)).cloned();
+        let entries = (first.0..).map_while(entry).collect();
+        self.wal.rewrite_then(entries, |done| drop(answer.send(Ok(done.is_ok()))));
+    }
+
+    fn begin_change(
+        &mut self,
+        now: Moment,
+        edit: &MembershipEdit,
+    ) -> Result<Option<LogPosition>, OrderError> {
+        let status = self.node.status();
+        if status.role != RoleKind::Leader {
+            return Err(OrderError::NotLeader { leader: status.leader });
+        }
+        if let MembershipEdit::AddLearner { id, .. } = *edit
+            && !status.membership.contains(id)
+            && status.peers.iter().any(|peer| peer.id == id)
+        {
+            return Err(OrderError::Leaving(id));
+        }
+        if let MembershipEdit::Remove(id, Some(as_of)) = *edit
+            && status.membership.target().contains(id)
+            && status.membership_index > as_of
+        {
+            return Err(ChangeRefusal::Stale { actual: status.membership_index }.into());
+        }
+        let (mut promotes, mut lacks_directory) = (false, false);
+        for id in edit.promoted_learners(&status.membership) {
+            promotes = true;
+            // Uses the node's current status: the last published one may be older than the learner.
+            check_caught_up(&status, id)?;
+            // A node votes only if its own log has its directory, so the directory is recorded
+            // first. Only a node of an earlier release needs none.
+            if status.membership.directory(id).is_none() {
+                match self.outdated_member(&status.membership) {
+                    Some(older) if older == id => {}
+                    Some(older) => return Err(OrderError::OlderMember { id, older }),
+                    None => lacks_directory = true,
+                }
+            }
+        }
+        let may_name =
+            || self.with_directory_ids(&status.membership, &status.membership) != status.membership;
+        if lacks_directory || promotes && may_name() {
+            self.state.naming_due = now;
+            self.record_directory_ids(now);
+            return Err(ChangeRefusal::InFlight { index: status.membership_index }.into());
+        }
+        // If the members are already as requested, that counts only once they are committed.
+        let settled = status.commit >= status.membership_index && !status.membership.is_joint();
+        let index = status.membership_index;
+        match target_membership(&status.membership, edit)? {
+            Some(target) => {
+                let (target, time) =
+                    (self.with_directory_ids(&status.membership, &target), self.links.time.now());
+                let change = self.node.change_membership(now, time, &target, Some(index))?;
+                Ok(Some(change))
+            }
+            None if settled => Ok(None),
+            None => Err(ChangeRefusal::InFlight { index }.into()),
+        }
+    }
+}

@@ -1,0 +1,165 @@
+//! Forwarding admin requests to the leader. A request that the leader may have started is never
+//! sent again.
+//!
+//! Each request gets its own connection, because requests are rare. A leader whose version accepts
+//! no forwarded requests refuses them before it does anything.
+
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use raft_core::{GroupId, NodeId};
+use tokio::time::{Instant, timeout_at};
+use tonic::{Code, Status};
+
+use crate::admin::{AdminOutcome, AdminSender, LeaderRequest, OrderError};
+use crate::links::connect::connect;
+use crate::links::convert::{admin_outcome_from_wire, admin_request_to_wire};
+use crate::links::handshake::Identity;
+use crate::links::probe::execute_checked;
+use crate::links::wire;
+use crate::requests::{LeaderUnavailable, PAUSE_MIN, Requests};
+
+/// How much shorter the leader's timeout is than the caller's, so that the leader's answer arrives
+/// in time.
+const MARGIN_MAX: Duration = Duration::from_millis(100);
+
+impl From<LeaderUnavailable> for OrderError {
+    fn from(why: LeaderUnavailable) -> Self {
+        match why {
+            // A removed node has always returned this error.
+            LeaderUnavailable::NoLeader | LeaderUnavailable::NotAMember => {
+                Self::NotLeader { leader: None }
+            }
+            LeaderUnavailable::ShuttingDown => Self::ShuttingDown,
+        }
+    }
+}
+
+/// Sends the request to the leader, whichever node that is, and returns the result.
+///
+/// Boxed, so that the gRPC client is compiled here once, and not again in each crate that calls
+/// this.
+#[inline(never)]
+pub(crate) fn send_to_leader<'a>(
+    requests: &'a Requests,
+    orders: &'a AdminSender,
+    identity: &'a Identity,
+    wanted: &'a LeaderRequest,
+    deadline: Instant,
+) -> BoxFuture<'a, Result<AdminOutcome, OrderError>> {
+    Box::pin(send_with_redirects(requests, orders, identity, wanted, deadline))
+}
+
+async fn send_with_redirects(
+    requests: &Requests,
+    orders: &AdminSender,
+    identity: &Identity,
+    wanted: &LeaderRequest,
+    deadline: Instant,
+) -> Result<AdminOutcome, OrderError> {
+    if requests.draining.is_cancelled() {
+        return Err(OrderError::ShuttingDown);
+    }
+    let mut pause = PAUSE_MIN;
+    let mut redirected = None;
+    loop {
+        let leader = match redirected {
+            Some(leader) => leader,
+            None => requests.wait_for_leader(deadline).await?,
+        };
+        let end = if leader == identity.id {
+            execute_checked(identity, orders, requests.group, wanted, deadline).await
+        } else {
+            forward_once(identity, requests.group, leader, wanted, deadline).await
+        };
+        let hint = match end {
+            // The request was not started, so another node may be asked.
+            Err(OrderError::NotLeader { leader: hint }) if hint != Some(leader) => hint,
+            end => return end,
+        };
+        // Follows one hint at once, but no second one: if two nodes name each other, both lag.
+        redirected = hint.filter(|_| redirected.is_none());
+        if redirected.is_none() {
+            requests.back_off(&mut pause, deadline).await?;
+        }
+    }
+}
+
+/// Sends the request to another node, once. Returns [`OrderError::NotLeader`] if it was certainly
+/// not started; with the node itself as the leader if that node accepts no forwarded requests.
+async fn forward_once(
+    identity: &Identity,
+    group: GroupId,
+    leader: NodeId,
+    wanted: &LeaderRequest,
+    deadline: Instant,
+) -> Result<AdminOutcome, OrderError> {
+    let not_begun = || OrderError::NotLeader { leader: None };
+    let connected = timeout_at(deadline, connect(identity, leader, 0)).await;
+    let mut client = match connected {
+        Ok(Ok(client)) => client,
+        Ok(Err(why)) => {
+            tracing::debug!(target: "raft_grpc::orders::route", node = %identity.id, "cannot ask {leader}: {why}");
+            return Err(not_begun());
+        }
+        Err(_elapsed) => return Err(not_begun()),
+    };
+    let left = deadline.saturating_duration_since(Instant::now());
+    let left = left.saturating_sub(MARGIN_MAX.min(left / 10));
+    let request = wire::OrderRequest {
+        hello: Some(identity.hello(leader)),
+        timeout_ms: u64::try_from(left.as_millis()).unwrap_or(u64::MAX),
+        order: Some(admin_request_to_wire(wanted)),
+        as_of: wanted.as_of().map(|index| index.0),
+        group: group.0,
+    };
+    match timeout_at(deadline, client.order(request)).await {
+        Ok(Ok(reply)) => {
+            let wire::OrderReply { welcome, outcome } = reply.into_inner();
+            match identity.check_welcome(welcome, leader) {
+                Ok(_) => admin_outcome_from_wire(outcome),
+                Err(_) => Err(OrderError::Unknown),
+            }
+        }
+        Ok(Err(status)) => {
+            tracing::debug!(target: "raft_grpc::orders::route", node = %identity.id, "{leader} did not answer: {}", status.message());
+            Err(error_from_status(leader, &status))
+        }
+        Err(_elapsed) => Err(OrderError::Timeout),
+    }
+}
+
+/// Maps a gRPC status to the outcome of the request.
+fn error_from_status(leader: NodeId, status: &Status) -> OrderError {
+    match status.code() {
+        // The node has not read the request: it does not know the method, or refused the handshake.
+        Code::Unimplemented => OrderError::NotLeader { leader: Some(leader) },
+        Code::PermissionDenied | Code::Unauthenticated => OrderError::NotLeader { leader: None },
+        // The node would refuse the same request again.
+        Code::FailedPrecondition | Code::InvalidArgument => {
+            OrderError::Other(status.message().chars().take(300).collect())
+        }
+        _ => OrderError::Unknown,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn grpc_status_maps_to_not_leader_only_if_never_started() {
+        let two = NodeId::new(2).unwrap();
+        let end = |code| error_from_status(two, &Status::new(code, "why"));
+        assert_eq!(end(Code::Unimplemented), OrderError::NotLeader { leader: Some(two) });
+        for code in [Code::PermissionDenied, Code::Unauthenticated] {
+            assert_eq!(end(code), OrderError::NotLeader { leader: None });
+        }
+        for code in [Code::FailedPrecondition, Code::InvalidArgument] {
+            assert_eq!(end(code), OrderError::Other("why".to_owned()));
+        }
+        for code in [Code::Unavailable, Code::Unknown, Code::Internal, Code::Cancelled] {
+            assert!(end(code).may_have_effect(), "{code}");
+        }
+    }
+}

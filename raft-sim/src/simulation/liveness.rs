@@ -1,0 +1,376 @@
+//! Liveness, the second phase of a run: the healthy nodes must make progress.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use raft_core::{
+    Entry, Envelope, Instant, LogIndex, Membership, Message, NodeId, PeerPace, PeerStatus,
+    RoleKind, Status, Term,
+};
+use raft_wal::sim::{Fault, FaultRule, Operation};
+
+use super::clients::{Client, OPERATION_MAX, client_slot};
+use super::network::FlappingLinks;
+use super::traffic::Traffic;
+use super::{SimEvent, Simulation};
+use crate::kinds::Kind;
+use crate::machine::Workload;
+use crate::transcript;
+
+/// How much longer a run may take for nodes that must catch up first.
+const CATCHING_UP_MAX: Duration = Duration::from_secs(60);
+
+/// How many leaders may be replaced before one has brought the other nodes up to date.
+const LEADERS_MAX: u32 = 4;
+
+/// The progress of the nodes that must catch up.
+#[derive(Default)]
+struct CatchUpProgress {
+    /// The term of the newest leader.
+    term: Term,
+    /// The last index of that leader when it was first seen.
+    end: LogIndex,
+    /// The number of leaders so far.
+    leaders: u32,
+    /// The greatest progress of its peers towards `end` so far, added up.
+    most: u64,
+    /// How many pieces of snapshots were stored. A node may still fetch a snapshot that an earlier
+    /// leader has offered, over a flapping link.
+    pieces: u64,
+}
+
+/// While no client writes, for `QUIET` election timeouts, no node may be sent more than
+/// `TIMES_SENT_MAX` times the whole state. `LOST_BYTES_MAX` more are allowed for flapping links.
+const QUIET: u32 = 20;
+const TIMES_SENT_MAX: u64 = 20;
+const LOST_BYTES_MAX: u64 = 8_000;
+
+/// The maximum number of events in the second phase. Of 2,000 honest seeds with 5,000 events, the
+/// busiest has 14,141 there.
+pub(super) const EVENTS_MAX: u64 = 1_000_000;
+
+/// The ways in which a node may be broken for ever.
+const FOR_EVER: &[Kind] = &[
+    Kind::DownForEver,
+    Kind::PausedForEver,
+    Kind::DeafForEver,
+    Kind::MuteForEver,
+    Kind::FlappingForEver,
+    Kind::FullForEver,
+    Kind::SlowForEver,
+    Kind::StaleForEver,
+];
+
+impl<W: Workload> Simulation<W> {
+    /// Heals one majority and leaves the other nodes broken for ever. The majority must commit and
+    /// apply a new command within ten election timeouts, and all its nodes must catch up in the
+    /// end.
+    pub(super) fn check_liveness(&mut self) {
+        self.chaos = false;
+        self.events_of_chaos = self.report.events;
+        self.heal_disks();
+        let Some(good) = self.choose_majority() else {
+            self.report.hopeless += 1;
+            return;
+        };
+        // No remaining event on the agenda may repair the other nodes, or break the majority.
+        self.agenda.retain(|happening| match happening {
+            // For the same reason as in `replay_stale_messages`.
+            SimEvent::Late(envelope, _) => !is_leader_message(envelope),
+            happening => !matches!(
+                happening,
+                SimEvent::Restart(_)
+                    | SimEvent::Traffic(Traffic::Tick(_))
+                    | SimEvent::Crash(..)
+                    | SimEvent::Operator
+                    | SimEvent::DiskFault
+                    | SimEvent::Replace(..)
+                    | SimEvent::Room(_)
+                    | SimEvent::Heal(_)
+                    | SimEvent::Flap(_)
+                    | SimEvent::Pause(_)
+                    | SimEvent::Resume(_)
+                    | SimEvent::Change
+                    | SimEvent::PeerGone(..)
+                    | SimEvent::ClockRight(_)
+            ),
+        });
+        self.cut.clear();
+        for door in self.doors.values_mut() {
+            door.disconnect_all();
+        }
+        for id in self.cluster.ids() {
+            self.set_clock_skew(id, Duration::ZERO);
+        }
+        self.trouble.slow.clear();
+        for id in self.paused.clone() {
+            self.resume(id);
+        }
+        for &id in &good {
+            self.restart(id);
+        }
+        self.trace(|| format!("chaos ends; healed: {}", transcript::format_nodes(&good)));
+        self.inject_permanent_faults(&good);
+        let timeout = self.slowest_timeout(&good);
+        self.good.clone_from(&good);
+        for client in 0..self.probe_client() {
+            self.schedule_client_tick(client);
+        }
+        let Some(goal) = self.run_until_progress(&good, timeout) else {
+            assert!(!self.has_electable_node(&good), "no progress: {}", self.describe_nodes(&good));
+            self.report.unwinnable += 1;
+            return;
+        };
+        // Clients begin nothing new. Otherwise, with small pieces and frequent snapshots, a node
+        // that lags might receive one snapshot after the other, each of them too late.
+        self.begin_operations = false;
+        // A node that receives one entry at a time needs a while, however short the timeouts are.
+        let patience = timeout * 100 + Duration::from_secs(30) + CATCHING_UP_MAX;
+        let patience = self.cluster.now.after(patience);
+        let all = self.run_until(patience, |simulation| {
+            // A node that is no member receives nothing.
+            let members = simulation.leader_membership()?;
+            let has = |&&id: &&NodeId| simulation.cluster.node(id).status().applied >= goal;
+            good.iter()
+                .filter(|&&id| simulation.is_member(&members, id))
+                .all(|id| has(&id))
+                .then_some(())
+        });
+        assert!(all.is_some(), "not all catch up to {goal}: {}", self.describe_nodes(&good));
+        self.check_all_answered(&good);
+        self.check_idle_traffic(timeout);
+    }
+
+    /// Runs until a command of this phase is acknowledged. The limit is ten election timeouts, and
+    /// starts again whenever some node has caught up a little with the log that its leader had when
+    /// it was first seen. The vote of a node that lacks a lot may be needed, and some seeds send
+    /// one entry at a time, and snapshots in pieces of forty bytes.
+    fn run_until_progress(
+        &mut self,
+        good: &BTreeSet<NodeId>,
+        timeout: Duration,
+    ) -> Option<LogIndex> {
+        let patience = self.cluster.now.after(timeout * 100 + CATCHING_UP_MAX);
+        let mut deadline = self.cluster.now.after(timeout * 10);
+        let (mut known, mut looked) = (CatchUpProgress::default(), self.next_probe);
+        while self.cluster.now < deadline.min(patience) {
+            if let Some(goal) = self.poll_probe_write() {
+                return Some(goal);
+            }
+            if self.next_probe != looked {
+                looked = self.next_probe;
+                if self.catch_up_advanced(good, &mut known) {
+                    deadline = self.cluster.now.after(timeout * 10);
+                }
+            }
+            self.run_next_event();
+        }
+        None
+    }
+
+    /// Whether the peers have more of the newest leader's first log than ever before. A new leader
+    /// counts as progress, too, but only a few times.
+    fn catch_up_advanced(&self, good: &BTreeSet<NodeId>, known: &mut CatchUpProgress) -> bool {
+        let stored = std::mem::replace(&mut known.pieces, self.pieces_stored) < self.pieces_stored;
+        let running = self.cluster.ids().into_iter().filter(|&id| self.is_running(id));
+        let leaders = running.filter(|&id| self.cluster.node(id).role().0 == RoleKind::Leader);
+        let leader = leaders.max_by_key(|&id| self.cluster.node(id).role().1);
+        let Some(status) = leader.map(|id| self.cluster.node(id).status()) else {
+            return stored;
+        };
+        let snapshot = status.snapshot.map_or(LogIndex(0), |held| held.position.index);
+        if status.term > known.term {
+            let leaders = known.leaders + 1;
+            let (term, end, pieces) = (status.term, status.last.index, known.pieces);
+            *known = CatchUpProgress { term, end, leaders, most: 0, pieces };
+        }
+        let has = |peer: &PeerStatus| match peer.pace {
+            // Another snapshot starts from its first byte, but reaches further.
+            PeerPace::Snapshot { held } => peer.match_index.0 + snapshot.min(known.end).0 + held,
+            _ => peer.match_index.min(known.end).0,
+        };
+        let all = status.peers.iter().filter(|peer| good.contains(&peer.id)).map(has).sum();
+        let grows = all > known.most || known.most == 0;
+        known.most = known.most.max(all).max(1);
+        stored || grows && known.leaders <= LEADERS_MAX
+    }
+
+    /// The index of the prober's command, as soon as it is acknowledged.
+    fn poll_probe_write(&mut self) -> Option<LogIndex> {
+        let prober = self.probe_client();
+        if self.next_probe <= self.cluster.now {
+            let soon = Duration::from_millis(50).min(self.timeout() / 4);
+            self.next_probe = self.cluster.now.after(soon);
+            self.schedule(soon, SimEvent::Traffic(Traffic::Step(prober)));
+        }
+        let told = self.clients[client_slot(prober)].highest_seen_index();
+        (told > LogIndex(0)).then_some(told)
+    }
+
+    /// Every client must have its answer, or have given up. No node that is a member may keep a
+    /// client waiting.
+    fn check_all_answered(&mut self, good: &BTreeSet<NodeId>) {
+        for client in 0..=self.probe_client() {
+            self.schedule(Duration::ZERO, SimEvent::Traffic(Traffic::Tick(client)));
+        }
+        let patience = self.cluster.now.after(OPERATION_MAX + self.timeout() * 100);
+        let answered = self.run_until(patience, |simulation| {
+            let members = simulation.leader_membership()?;
+            let good: Vec<NodeId> =
+                good.iter().copied().filter(|&id| simulation.is_member(&members, id)).collect();
+            let idle = simulation.clients.iter().all(Client::is_idle);
+            let told = good.iter().all(|&id| simulation.cluster.checker.open_fate(id).is_none());
+            (idle && told && simulation.describe_pending(&good).is_none()).then_some(())
+        });
+        if answered.is_none() {
+            let ids: Vec<NodeId> = good.iter().copied().collect();
+            let who = self.describe_pending(&ids);
+            let fates =
+                ids.iter().filter_map(|&id| Some((id, self.cluster.checker.open_fate(id)?)));
+            let fates: Vec<_> = fates.collect();
+            panic!(
+                "somebody waits for ever: {who:?}, for fates: {fates:?}: {}",
+                self.describe_nodes(good)
+            );
+        }
+    }
+
+    /// While no client writes, no node may be sent much data, not even a broken node that stores
+    /// nothing or loses it again.
+    fn check_idle_traffic(&mut self, timeout: Duration) {
+        self.wires.carried.clear();
+        let until = self.cluster.now.after(timeout * QUIET);
+        self.run_until(until, |_| None::<()>);
+        let Some(status) = self.leader_status() else { return };
+        let entry = |index| self.cluster.node(status.id).entry(LogIndex(index));
+        let log: u64 = (status.base.index.0 + 1..).map_while(entry).map(Entry::size_bytes).sum();
+        let all = log + status.snapshot.map_or(0, |held| held.length);
+        for ((from, to), &bytes) in &self.wires.carried {
+            assert!(
+                bytes <= all * TIMES_SENT_MAX + LOST_BYTES_MAX,
+                "{from} sends {bytes} bytes to {to} while nobody writes; the whole log has {all}"
+            );
+        }
+    }
+
+    /// Breaks all other nodes for ever, each in its own way.
+    fn inject_permanent_faults(&mut self, good: &BTreeSet<NodeId>) {
+        let others: Vec<NodeId> =
+            self.cluster.ids().into_iter().filter(|id| !good.contains(id)).collect();
+        for id in others {
+            let how = FOR_EVER[self.random.usize(..FOR_EVER.len())];
+            let how = if self.cluster.is_up(id) { how } else { Kind::DownForEver };
+            self.count_fault(how);
+            self.trace(|| format!("{id} is {}", how.name()));
+            let from_it = good.iter().map(|&other| (id, other));
+            let to_it = good.iter().map(|&other| (other, id));
+            match how {
+                Kind::PausedForEver => {
+                    self.paused.insert(id);
+                }
+                Kind::DeafForEver => drop(self.block_links(&to_it.collect::<Vec<_>>())),
+                Kind::MuteForEver => drop(self.block_links(&from_it.collect::<Vec<_>>())),
+                Kind::FlappingForEver => {
+                    let links = from_it.chain(to_it).collect();
+                    self.toggle_links(FlappingLinks { links, left: None, down: None });
+                }
+                Kind::FullForEver => {
+                    let sim = &self.cluster.members[&id].disk.sim;
+                    sim.set_capacity(Some(sim.used_bytes()));
+                }
+                Kind::SlowForEver => {
+                    let each = self.timeout() * 4;
+                    let slow = FaultRule::new(Fault::Slow(each)).on(&[Operation::Sync]);
+                    self.cluster.members[&id].disk.sim.add_fault(slow.always());
+                }
+                how => {
+                    self.cluster.stop(id);
+                    self.unpolled.remove(&id);
+                    if how == Kind::StaleForEver {
+                        self.schedule(Duration::ZERO, SimEvent::Stale);
+                    }
+                }
+            }
+        }
+    }
+
+    /// Sends old messages again, from broken nodes and others, except for messages that show a
+    /// leader of the receiver's term: a node that receives old heartbeats for ever believes that
+    /// the leader is alive.
+    pub(super) fn replay_stale_messages(&mut self) {
+        let terms: BTreeMap<NodeId, Term> = self
+            .cluster
+            .members
+            .iter()
+            .filter_map(|(&id, member)| Some((id, member.node.as_ref()?.status().term)))
+            .collect();
+        self.replay_recorded(4, |it| {
+            !is_leader_message(it) || terms.get(&it.to).is_some_and(|&term| it.term < term)
+        });
+        let wait = self.random_delay(self.timeout());
+        self.schedule(wait, SimEvent::Stale);
+    }
+
+    /// The election timeout of the slowest clock among these nodes.
+    fn slowest_timeout(&self, good: &BTreeSet<NodeId>) -> Duration {
+        let drift = good.iter().map(|id| self.cluster.members[id].drift_ppm()).min();
+        let rate = 1.0 + drift.unwrap_or_default() as f64 / 1e6;
+        self.timeout().div_f64(rate.min(1.0))
+    }
+
+    /// Counts an event, and fails if there are too many. Nodes that answer each message with another
+    /// one, or with two, would fill all the time, so that no deadline ever passes.
+    pub(super) fn count_event(&mut self) {
+        self.report.events += 1;
+        let events = self.report.events - self.events_of_chaos;
+        assert!(
+            self.chaos || events <= EVENTS_MAX,
+            "the run drowns: {events} events since chaos ended, and the clock shows only {:?}: {}",
+            Duration::from_nanos(self.cluster.now.as_nanos()),
+            self.describe_nodes(&self.good),
+        );
+    }
+
+    /// Whether these members mean the current node with this number.
+    fn is_member(&self, members: &Membership, id: NodeId) -> bool {
+        members.contains(id) && self.cluster.disk_of(members, id).is_some()
+    }
+
+    /// The members, according to the newest leader.
+    fn leader_membership(&self) -> Option<Membership> {
+        self.leader_status().map(|status| status.membership)
+    }
+
+    /// The status of the newest leader.
+    fn leader_status(&self) -> Option<Status> {
+        let running = self.cluster.ids().into_iter().filter(|&id| self.is_running(id));
+        let statuses = running.map(|id| self.cluster.node(id).status());
+        let leaders = statuses.filter(|status| status.role == RoleKind::Leader);
+        leaders.max_by_key(|status| status.term)
+    }
+
+    /// Runs, with clients, until `done` returns a value or the deadline passes.
+    fn run_until<T>(
+        &mut self,
+        deadline: Instant,
+        mut done: impl FnMut(&mut Self) -> Option<T>,
+    ) -> Option<T> {
+        while self.cluster.now < deadline {
+            if let Some(result) = done(self) {
+                return Some(result);
+            }
+            self.run_next_event();
+        }
+        None
+    }
+
+    fn describe_nodes(&self, ids: &BTreeSet<NodeId>) -> String {
+        let statuses = ids.iter().map(|&id| format!("{:?}", self.cluster.node(id).status()));
+        statuses.collect::<Vec<_>>().join("\n")
+    }
+}
+
+/// Whether the message shows its receiver that its term has a leader, however old the message is.
+fn is_leader_message(envelope: &Envelope) -> bool {
+    matches!(envelope.message, Message::AppendEntries { .. } | Message::InstallSnapshot { .. })
+}

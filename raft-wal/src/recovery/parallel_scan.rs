@@ -1,0 +1,80 @@
+//! Reads all segments, on two threads if there is much to read.
+//!
+//! Each segment is checked alone. How they fit together is checked afterwards.
+
+use std::iter::Enumerate;
+use std::panic::resume_unwind;
+use std::sync::{Mutex, PoisonError};
+use std::thread;
+use std::vec::IntoIter;
+
+use crate::disk::Disk;
+use crate::error::OpenError;
+use crate::scan::{Scan, SegmentFile};
+
+/// The length of a segment from which a second thread is worth starting.
+const SECOND_THREAD_FROM: u64 = 1 << 20;
+
+/// Reads these segments.
+///
+/// The threads open the files one after the other, in order. So the operations on the disk do not
+/// depend on the scheduler.
+///
+/// # Errors
+/// The first error of [`Scan::read`], in the order of the segments.
+pub(crate) fn scan_all(
+    disk: &dyn Disk,
+    files: Vec<SegmentFile>,
+    directory: u128,
+) -> Result<Vec<Scan>, OpenError> {
+    let unread =
+        ScanQueue { disk, directory, files: Mutex::new(Ok(files.into_iter().enumerate())) };
+    let mut buffer = Vec::new();
+    let mut scans = Vec::from_iter(unread.scan_next(&mut buffer));
+    let is_long = |(_, scan): &(usize, Scan)| scan.bytes >= SECOND_THREAD_FROM;
+    let second = scans.first().is_some_and(is_long) && !raft_env::is_simulated();
+    thread::scope(|scope| {
+        let all = || unread.scan_remaining(Vec::new());
+        let second = second.then(|| thread::Builder::new().spawn_scoped(scope, all));
+        scans.append(&mut unread.scan_remaining(buffer));
+        // If the system starts no thread, this one has read everything.
+        if let Some(Ok(second)) = second {
+            scans.append(&mut second.join().unwrap_or_else(|panic| resume_unwind(panic)));
+        }
+    });
+    let left = unread.files.into_inner().unwrap_or_else(PoisonError::into_inner)?;
+    debug_assert_eq!(left.len(), 0, "the threads end when nothing is left");
+    scans.sort_unstable_by_key(|&(number, _)| number);
+    Ok(scans.into_iter().map(|(_, scan)| scan).collect())
+}
+
+/// State shared by the threads.
+struct ScanQueue<'a> {
+    disk: &'a dyn Disk,
+    directory: u128,
+    /// The remaining files, or the error that ended the reading.
+    files: Mutex<Result<Enumerate<IntoIter<SegmentFile>>, OpenError>>,
+}
+
+impl ScanQueue<'_> {
+    /// Reads the next segment, and returns it with its number.
+    fn scan_next(&self, buffer: &mut Vec<u8>) -> Option<(usize, Scan)> {
+        let (number, scan) = {
+            let mut files = self.files.lock().unwrap_or_else(PoisonError::into_inner);
+            let (number, file) = files.as_mut().ok()?.next()?;
+            match Scan::read_header(buffer, self.disk, file, self.directory) {
+                Ok(scan) => (number, scan),
+                Err(error) => {
+                    *files = Err(error);
+                    return None;
+                }
+            }
+        };
+        Some((number, scan.parse_body(buffer)))
+    }
+
+    /// Reads segments until there are none left.
+    fn scan_remaining(&self, mut buffer: Vec<u8>) -> Vec<(usize, Scan)> {
+        std::iter::from_fn(|| self.scan_next(&mut buffer)).collect()
+    }
+}

@@ -1,0 +1,95 @@
+//! `leaderboard cluster` as a visitor starts it, in a new process of this program.
+
+use std::fs::File;
+use std::net::SocketAddr;
+use std::path::Path;
+use std::process::Stdio;
+use std::time::Duration;
+
+use rustix::process::{Pid, Signal, kill_process};
+use tempfile::TempDir;
+use tokio::process::{Child, Command};
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::real::Result;
+use crate::real::client::Client;
+use crate::real::cluster::RUN_LEADERBOARD;
+
+const LAUNCHER_TIMEOUT: Duration = Duration::from_secs(30);
+const POLL: Duration = Duration::from_millis(50);
+/// The launcher needs consecutive ports. If one is taken, it ends, and the test starts it on
+/// others.
+const STARTS_MAX: u32 = 20;
+const PORT_TAKEN: &str = "is in use";
+
+/// A launcher with three nodes and a balancer, which end with it.
+pub(crate) struct Launcher {
+    launcher: Child,
+    address: SocketAddr,
+    _data: TempDir,
+}
+
+impl Launcher {
+    /// Starts the launcher and waits until the balancer answers. The launcher's output is written
+    /// to `keep`.
+    pub(crate) async fn start(keep: &Path) -> Result<Self> {
+        let log = keep.join("launcher.log");
+        for start in 0..STARTS_MAX {
+            // Use ports below those that the system assigns.
+            let port = 10_000 + (std::process::id() * 50 + start * 970) % 20_000;
+            let address = SocketAddr::from(([127, 0, 0, 1], u16::try_from(port)?));
+            let data = tempfile::tempdir()?;
+            let launcher = spawn(address, data.path(), &log)?;
+            let mut visit = Self { launcher, address, _data: data };
+            if visit.wait_until_serving().await? {
+                return Ok(visit);
+            }
+            if !std::fs::read_to_string(&log)?.contains(PORT_TAKEN) {
+                break;
+            }
+        }
+        Err(format!("the launcher ended at once; see {}", log.display()).into())
+    }
+
+    async fn wait_until_serving(&mut self) -> Result<bool> {
+        let (client, deadline) = (Client::new(), Instant::now() + LAUNCHER_TIMEOUT);
+        while client.get(self.address, "/lb/status").await.is_err() {
+            if self.launcher.try_wait()?.is_some() {
+                return Ok(false);
+            }
+            if Instant::now() > deadline {
+                return Err("the balancer of the launcher does not answer".into());
+            }
+            sleep(POLL).await;
+        }
+        // Another program may have answered, after the launcher ended because the port was taken.
+        Ok(self.launcher.try_wait()?.is_none())
+    }
+
+    pub(crate) fn url(&self) -> String {
+        format!("http://{}/", self.address)
+    }
+
+    /// Presses Ctrl-C. All processes must stop in order, whatever was done to the nodes.
+    pub(crate) async fn stop(mut self) -> Result<()> {
+        let pid = self.launcher.id().ok_or("it has ended")?;
+        let pid = Pid::from_raw(i32::try_from(pid)?).ok_or("no process")?;
+        kill_process(pid, Signal::INT)?;
+        let status = timeout(LAUNCHER_TIMEOUT, self.launcher.wait()).await??;
+        if status.success() { Ok(()) } else { Err(format!("the launcher: {status}").into()) }
+    }
+}
+
+fn spawn(address: SocketAddr, data: &Path, log: &Path) -> Result<Child> {
+    let log = File::create(log)?;
+    let mut command = Command::new(std::env::current_exe()?);
+    command.args([RUN_LEADERBOARD, "cluster", "--data-dir"]).arg(data);
+    command.args(["--base-port", &address.port().to_string()]);
+    for (name, _) in std::env::vars_os() {
+        if name.to_string_lossy().starts_with("LEADERBOARD_") {
+            command.env_remove(name);
+        }
+    }
+    command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log).kill_on_drop(true);
+    Ok(command.spawn()?)
+}
