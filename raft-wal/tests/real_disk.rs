@@ -60,11 +60,11 @@ fn main() -> ExitCode {
     }
     let trials = vec![
         trial("power_cuts_lose_nothing_acknowledged", &no_loop, power_cuts::run),
-        trial("entries_wait_on_a_full_disk_and_votes_do_not", &no_loop, full_disk::run),
-        trial("a_failed_sync_ends_the_log", &no_strace, sync_errors::run),
-        trial("no_acknowledgement_before_its_sync", &no_strace, acknowledgements::run),
+        trial("full_disk_blocks_entries_but_not_votes", &no_loop, full_disk::run),
+        trial("failed_sync_stops_log", &no_strace, sync_errors::run),
+        trial("acknowledgement_follows_sync", &no_strace, acknowledgements::run),
         trial(
-            "an_early_acknowledgement_is_noticed",
+            "checker_detects_early_acknowledgement",
             &None,
             acknowledgements::checker_detects_faults,
         ),

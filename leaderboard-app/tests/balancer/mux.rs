@@ -71,9 +71,9 @@ impl Transport {
     }
 }
 
-/// A request that returns how it came: [`ON_A_TRUNK`] or alone. The node does not record it.
+/// A request that returns how it came: [`MULTIPLEXED`] or alone. The node does not record it.
 pub(crate) const WHICH_WAY: &str = "/which-way";
-pub(crate) const ON_A_TRUNK: &str = "on a trunk";
+pub(crate) const MULTIPLEXED: &str = "on a trunk";
 
 /// Waits until all nodes are reached on trunks, which the balancer opens in the background. Sends
 /// whole rounds of requests, so that the next request goes to the same node as before.
@@ -82,7 +82,7 @@ pub(crate) async fn wait_for_mux(front: &TestBalancer, nodes: usize) {
         loop {
             let mut on_trunks = 0;
             for _ in 0..nodes {
-                on_trunks += usize::from(front.get(WHICH_WAY).await.text() == ON_A_TRUNK);
+                on_trunks += usize::from(front.get(WHICH_WAY).await.text() == MULTIPLEXED);
             }
             if on_trunks == nodes {
                 return;

@@ -55,7 +55,7 @@ fn host_with_late_group_accepts_no_foreign_entries() {
     });
 }
 
-/// After a power cut one host has lost its disk, and another one `ADDRESSES`, which is not synced.
+/// After a power cut one host has lost its disk, and another one `ADDRESSES`.
 #[test]
 fn host_with_late_group_refuses_wiped_node_by_log_alone() {
     simulate(|| {
