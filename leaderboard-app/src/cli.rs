@@ -1,7 +1,4 @@
-//! The command line: `leaderboard cluster`, `leaderboard node …`, `leaderboard balancer …`, commands
-//! for a running cluster (`status`, `submit` and others, in `commands`), `leaderboard log …`,
-//! `leaderboard certs …`, `leaderboard key …`, and what is generated from the definition of all these
-//! (`generated`).
+//! The command line, which picks the role of the process: node, balancer, or one of the tools.
 //!
 //! Options come from flags, then from the environment (`variables`), then from the TOML file of
 //! `--config` (`config_file`); `lone_node` has those of a node that is given none. Exit codes: 0 done,

@@ -1,19 +1,14 @@
 //! A leaderboard replicated with Raft: nodes that answer HTTP, a balancer before them, and a page.
 //!
-//! Three layers, each depending only on those before it:
+//! This crate is the application: [`node`] runs the state on `raft-grpc` and answers HTTP, and [`cli`]
+//! picks the role of the process. The other modules re-export the stable API of the crates below it:
 //!
-//! - **The state** is pure and deterministic, in a crate of its own, `leaderboard-app-state`:
-//!   [`leaderboard`] holds boards and idempotency keys. Only [`command`]s and [`change`]s modify
-//!   it, and each returns a [`reply`].
-//! - **The edge** has the HTTP connections of nodes and balancer, and their [`protection`].
-//! - **The program** wires both: [`node`] runs the state on `raft-grpc` and answers HTTP, the
-//!   [`balancer`] forwards requests, and [`cli`] runs them, a whole cluster as processes, and the
-//!   commands for operators, such as [`certs`].
-//!
-//! The life of a vote: a node receives `POST /add_vote`, checks it and encodes it as a command,
-//! which is proposed, replicated and applied on every node. The reply is encoded too, because it
-//! may come from the leader; the node that received the request turns it into JSON. A linearizable
-//! read gets a read index from Raft, waits until this node has applied it, and reads the state.
+//! | modules | crate |
+//! |---|---|
+//! | [`leaderboard`], [`command`], [`change`], [`reply`] and others | `leaderboard-app-state`: the replicated state, pure and deterministic |
+//! | [`balancer`] | `leaderboard-app-balancer`: the reverse proxy |
+//! | [`protection`] | `leaderboard-app-http`: the HTTP server and its access control |
+//! | [`certs`] | `leaderboard-app-tools`: the commands for operators |
 
 pub mod cli;
 mod feeds;

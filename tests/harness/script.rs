@@ -255,7 +255,7 @@ fn dispatch(stage: &mut Stage, command: &Command) -> Result<(), Box<dyn Error>> 
         Command::Busy(Id(id)) => stage.suspend_polling(*id),
         Command::Poll(Id(id)) => stage.poll(*id)?,
         Command::Status(ids) => {
-            stage.print_nodes(ids.iter().map(|Id(id)| *id), transcript::status)?
+            stage.print_nodes(ids.iter().map(|Id(id)| *id), transcript::status)?;
         }
         Command::Log(ids) => stage.print_nodes(ids.iter().map(|Id(id)| *id), transcript::log)?,
         Command::Network => stage.print_network(),

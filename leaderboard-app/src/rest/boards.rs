@@ -397,6 +397,17 @@ pub(super) fn describe(document: &mut Document) {
             &Deleted { board: "race", deleted: true },
         )
         .finish();
+    describe_seasons(document);
+    scores::describe(document);
+    corrections::describe(document);
+    import::describe(document);
+    export::describe(document);
+    ranges::describe(document);
+    players::describe(document);
+    distribution::describe(document);
+}
+
+fn describe_seasons(document: &mut Document) {
     let week = SeasonJson {
         season: "2026-W51",
         kind: "week",
@@ -414,11 +425,4 @@ pub(super) fn describe(document: &mut Document) {
             &Seasons { board: "race", seasons: vec![week] },
         )
         .finish();
-    scores::describe(document);
-    corrections::describe(document);
-    import::describe(document);
-    export::describe(document);
-    ranges::describe(document);
-    players::describe(document);
-    distribution::describe(document);
 }

@@ -30,7 +30,7 @@ pub(super) fn routes(routes: Routes) -> Routes {
 }
 
 fn build_document() -> Document {
-    let mut document = Document::new();
+    let mut document = Document::default();
     document.tag("Votes", "The board `default`, on which votes add up.");
     votes::describe(&mut document);
     rankings::describe(&mut document);

@@ -146,7 +146,7 @@ impl Leaderboard {
     pub(crate) fn read_snapshot(from: &mut dyn io::Read) -> io::Result<Self> {
         let mut decoder = Decoder::new(from, true);
         let state = decoder.decode_all();
-        decoder.source.to_io_result(state)
+        decoder.source.check_io(state)
     }
 }
 

@@ -300,7 +300,7 @@ impl Forwarder {
             AttemptResult::Unreachable(error) | AttemptResult::Broken(error) => failed(error),
             AttemptResult::Stalled => failed(SILENT),
             AttemptResult::LeaderChanged(successor) => {
-                self.nodes.record_leader_change(&successor.leader, led_by)
+                self.nodes.record_leader_change(&successor.leader, led_by);
             }
             AttemptResult::Misdirected(claim) => {
                 self.nodes.observe_claim(node, claim.clone());

@@ -24,15 +24,17 @@ pub struct Document {
     tags: Vec<Value>,
 }
 
-impl Document {
-    pub fn new() -> Self {
+impl Default for Document {
+    fn default() -> Self {
         let settings = SchemaSettings::draft2020_12().for_serialize().with(|settings| {
             settings.definitions_path = "/components/schemas".into();
             settings.meta_schema = None;
         });
         Self { schemas: settings.into_generator(), paths: BTreeMap::new(), tags: Vec::new() }
     }
+}
 
+impl Document {
     /// Begins a group of operations.
     pub fn tag(&mut self, name: &'static str, description: &str) {
         self.tags.push(json!({ "name": name, "description": description }));

@@ -82,7 +82,7 @@ impl Table {
                         return Ok(Some(Self { is_guess, ..table }));
                     }
                     Err(ColumnError::Ambiguous(why)) => {
-                        unclear = unclear.or(Some((record.line, why)))
+                        unclear = unclear.or(Some((record.line, why)));
                     }
                     Err(ColumnError::NotFound) => {}
                 }

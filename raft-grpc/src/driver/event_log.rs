@@ -40,7 +40,7 @@ impl EventLogger {
         match event {
             Event::Role { role, term, leader } => match (role, leader) {
                 (RoleKind::Leader, _) => {
-                    tracing::info!(target: LOG_TARGET, %node, "leads term {term}")
+                    tracing::info!(target: LOG_TARGET, %node, "leads term {term}");
                 }
                 (RoleKind::Follower, Some(leader)) => {
                     tracing::info!(target: LOG_TARGET, %node, "follows {leader} in term {term}");
@@ -53,7 +53,7 @@ impl EventLogger {
                  index {applied} of {commit}"
             ),
             Event::TransferStarted { to } => {
-                tracing::info!(target: LOG_TARGET, %node, "hands leadership over to {to}")
+                tracing::info!(target: LOG_TARGET, %node, "hands leadership over to {to}");
             }
             Event::TransferFailed { to } => {
                 tracing::warn!(target: LOG_TARGET, %node, "still leads: {to} did not take over");

@@ -34,9 +34,9 @@ impl<W: Workload> Simulation<W> {
         }
         if self.random.u8(..64) == 0 {
             return if self.random.bool() {
-                self.change_all_addresses()
+                self.change_all_addresses();
             } else {
-                self.bootstrap_rival_cluster()
+                self.bootstrap_rival_cluster();
             };
         }
         match self.random.u8(..8) {

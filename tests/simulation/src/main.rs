@@ -80,7 +80,7 @@ fn run_campaign(args: &Args) -> bool {
         let end: String = report.trace.split_inclusive('\n').skip(hidden).collect();
         let replay = replay_command(seed);
         bar.suspend(|| {
-            print_line(&format!("{end}seed {seed}: {violation}\nthe whole trace: {replay}\n"))
+            print_line(&format!("{end}seed {seed}: {violation}\nthe whole trace: {replay}\n"));
         });
     });
     bar.finish_and_clear();

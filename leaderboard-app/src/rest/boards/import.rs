@@ -169,7 +169,7 @@ async fn resolve_players(
                     kept += 1;
                 }
                 Err(problem) => {
-                    refused.add(RefusedRow::from_row(&rows[at], problem.code_and_detail().1))
+                    refused.add(RefusedRow::from_row(&rows[at], problem.code_and_detail().1));
                 }
             }
         }
@@ -210,7 +210,7 @@ fn parse_rows(file: &[u8], hints: Hints) -> Result<(Vec<Row>, RefusedRows), Prob
                 match row.metadata.as_deref().map_or(Ok(None), metadata::validate_and_compact) {
                     Ok(metadata) => rows.push(Row { metadata, ..row }),
                     Err(error) => {
-                        bad.add(RefusedRow::from_row(&row, &format!("the metadata {error}")))
+                        bad.add(RefusedRow::from_row(&row, &format!("the metadata {error}")));
                     }
                 }
             }

@@ -290,7 +290,7 @@ pub(crate) async fn monitor(api: Arc<Api>) {
                      raise the smallest --memory-max of the nodes"
                 ),
                 (true, false) => {
-                    tracing::info!(target: LOG_TARGET, used_bytes, max_bytes, "memory has room again")
+                    tracing::info!(target: LOG_TARGET, used_bytes, max_bytes, "memory has room again");
                 }
                 _ => {}
             }

@@ -40,7 +40,7 @@ pub struct Contents {
 pub fn check(from: &mut dyn io::Read) -> io::Result<Contents> {
     let mut decoder = Decoder::new(from, false);
     let state = decoder.decode_all();
-    let state = decoder.source.to_io_result(state)?;
+    let state = decoder.source.check_io(state)?;
     let (boards, scores) = (state.boards().len(), decoder.scores);
     Ok(Contents { boards, scores, digest: state.digest() })
 }

@@ -79,7 +79,7 @@ impl<'a> Source<'a> {
     }
 
     /// The result of reading, or the error of the reader that led to it.
-    pub(super) fn to_io_result<T>(&mut self, read: Result<T, DecodeError>) -> io::Result<T> {
+    pub(super) fn check_io<T>(&mut self, read: Result<T, DecodeError>) -> io::Result<T> {
         match self.failed.take() {
             Some(failed) => Err(failed),
             None => read.map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error)),

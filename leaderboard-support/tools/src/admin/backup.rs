@@ -130,7 +130,7 @@ pub(crate) async fn backup(args: &BackupArgs) -> Result<(), Failure> {
                 let message = "a terminal can't show a backup: redirect the output".to_owned();
                 return Err(Failure { exit_code: BAD_USAGE, message });
             }
-            save(&client, file, *stale).await.map_err(|error| error.to_failure(client.guessing))
+            save(&client, file, *stale).await.map_err(|error| error.into_failure(client.guessing))
         }
         BackupCommand::Verify { file } => verify(file).map(|about| print_line(&about)),
         BackupCommand::Restore { file, node } => restore(file, node),

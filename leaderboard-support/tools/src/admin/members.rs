@@ -190,7 +190,7 @@ async fn add(
     // Also for a member: the leader checks that the node at this address is that member.
     let body = json!({ "id": id, "raft": raft.as_str(), "http": http.as_str(), "learner": true });
     let added = client.admin_request(&Method::POST, MEMBERS, Some(&body), client.timeout).await;
-    added.map_err(|request_error| request_error.to_failure(client.guessing))?;
+    added.map_err(|request_error| request_error.into_failure(client.guessing))?;
     if member.is_some_and(MemberView::is_voter) {
         return promote(client, id).await;
     }
@@ -312,7 +312,7 @@ async fn promote_when_ready(
                 refusal.detail
             }
             Err(RequestError::Broken(why)) => why,
-            Err(request_error) => return Err(request_error.to_failure(client.guessing)),
+            Err(request_error) => return Err(request_error.into_failure(client.guessing)),
         };
         if news != told {
             print_progress(&format!("waiting: {news}"));
@@ -351,7 +351,7 @@ async fn promote(client: &Client, id: u64) -> Result<(), Failure> {
     // Also for a voter: if it came back without its data, the leader says what to do.
     let path = format!("/v1/cluster/members/{id}:promote");
     let promoted = client.admin_request(&Method::POST, &path, None, client.timeout).await;
-    promoted.map_err(|request_error| request_error.to_failure(client.guessing))?;
+    promoted.map_err(|request_error| request_error.into_failure(client.guessing))?;
     print_line(&format!("node {id} is a voter {}", if votes { "already" } else { "now" }));
     Ok(())
 }
@@ -382,7 +382,7 @@ async fn remove(client: &Client, id: u64) -> Result<(), Failure> {
                 tokio::time::sleep(PAUSE).await;
                 view = client.fetch_leader_view().await?.0;
             }
-            Err(error) => return Err(error.to_failure(client.guessing)),
+            Err(error) => return Err(error.into_failure(client.guessing)),
         }
     }
     if let Some(advice) = advice {

@@ -36,7 +36,7 @@ pub(crate) async fn run(args: &TransferArgs) -> Result<(), Failure> {
         Err(request_error) => {
             return Err(explain_non_member(request_error, client, to)
                 .await
-                .to_failure(client.guessing));
+                .into_failure(client.guessing));
         }
     };
     let leader = done["leader"].as_u64().unwrap_or_default();

@@ -71,7 +71,7 @@ impl Client {
                 Err(request_error) if policy.should_retry(&request_error) => match request_error {
                     RequestError::Refused(_) => refused = Some(request_error),
                     request_error => {
-                        failures.push(format!("{endpoint}: {}", request_error.reason()))
+                        failures.push(format!("{endpoint}: {}", request_error.reason()));
                     }
                 },
                 Err(RequestError::Broken(why)) => {
@@ -136,7 +136,7 @@ impl Client {
                         Some(key) if unknown.get() => {
                             unknown_outcome_failure(key, &request_error.reason())
                         }
-                        _ => request_error.to_failure(self.guessing),
+                        _ => request_error.into_failure(self.guessing),
                     });
                 }
             }
@@ -173,7 +173,7 @@ impl Client {
             self.try_endpoints(RetryPolicy::UntilAnswered, |endpoint, limit| async move {
                 self.fetch_view(endpoint, limit).await.map_err(RequestError::NotSent)
             });
-        described.await.map_err(|request_error| request_error.to_failure(self.guessing))
+        described.await.map_err(|request_error| request_error.into_failure(self.guessing))
     }
 
     /// The leader's view if the leader can be reached, otherwise that of the first address that

@@ -37,7 +37,7 @@ impl RequestError {
     }
 
     /// The message for the user, with advice. `guessing` means that the user has named no address.
-    pub(crate) fn to_failure(self, guessing: bool) -> Failure {
+    pub(crate) fn into_failure(self, guessing: bool) -> Failure {
         let message = match self {
             Self::Failed(failure) => return failure,
             Self::NotSent(why) if guessing => format!(
@@ -121,7 +121,7 @@ mod tests {
                 may_try_again: false,
                 unknown,
             };
-            RequestError::Refused(refusal).to_failure(true).message
+            RequestError::Refused(refusal).into_failure(true).message
         };
         for (code, unknown, told) in [
             ("no_leader", false, "`leaderboard status`"),
@@ -135,7 +135,7 @@ mod tests {
         }
         assert_eq!(refused("internal", false), "The detail.");
         let nobody = RequestError::NotSent("127.0.0.1:1: connection refused".to_owned());
-        let message = nobody.to_failure(true).message;
+        let message = nobody.into_failure(true).message;
         assert!(message.contains("connection refused\nIs the cluster running?"), "{message}");
         assert!(message.contains("`leaderboard cluster` starts one"), "{message}");
     }

@@ -45,7 +45,7 @@ pub(crate) fn listen(socket: &Path) -> io::Result<mpsc::Receiver<PageRequest>> {
             match listener.accept().await {
                 // A client that closes the connection gets no answer.
                 Ok((stream, _)) => {
-                    drop(timeout(REQUEST_TIMEOUT, serve(stream, &page_requests)).await)
+                    drop(timeout(REQUEST_TIMEOUT, serve(stream, &page_requests)).await);
                 }
                 Err(_) => sleep(ACCEPT_PAUSE).await,
             }

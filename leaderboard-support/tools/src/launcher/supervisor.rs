@@ -241,7 +241,7 @@ impl<'a> Launcher<'a> {
         for news in self.observer.observe(node, view, Instant::now()) {
             match news {
                 Observation::Elected { node, term, gap } => {
-                    self.screen.print_elected(node, term, gap)
+                    self.screen.print_elected(node, term, gap);
                 }
                 Observation::CaughtUp { node, applied, took } => {
                     self.screen.print_caught_up(node, applied, took);

@@ -276,7 +276,7 @@ fn print_report(
     }
     if acknowledged + reads.answered.len() == 0 {
         return Err(RequestError::NotSent(writes.why.clone().unwrap_or_default())
-            .to_failure(client.guessing));
+            .into_failure(client.guessing));
     }
     Ok(())
 }

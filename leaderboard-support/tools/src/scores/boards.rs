@@ -203,7 +203,7 @@ async fn reset_time(client: &Client) -> Result<(), Failure> {
     client.endpoints.splice(0..0, leader);
     let path = "/v1/cluster/time:reset";
     let done = client.admin_request(&Method::POST, path, None, client.timeout).await;
-    let done = done.map_err(|request_error| request_error.to_failure(client.guessing))?;
+    let done = done.map_err(|request_error| request_error.into_failure(client.guessing))?;
     match done["ahead_seconds"].as_u64().unwrap_or_default() {
         0 => print_line("the boards' time is correct: nothing to do"),
         ahead => {

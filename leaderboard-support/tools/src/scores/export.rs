@@ -73,7 +73,7 @@ pub(crate) async fn export(args: &ExportArgs) -> Result<(), Failure> {
     } else {
         download(&client, &path, &args.file, ORDINARY, |file| verify_export(file, format)).await
     };
-    exported.map_err(|request_error| request_error.to_failure(client.guessing))
+    exported.map_err(|request_error| request_error.into_failure(client.guessing))
 }
 
 /// Reads the file as an import would, and counts the players.

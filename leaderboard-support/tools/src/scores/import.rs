@@ -359,7 +359,8 @@ impl Import<'_> {
             self.check_same_parsing(&place).await?;
         }
         let said = self.send_with_retries(request, &place.idempotency_key()).await;
-        let said = said.map_err(|request_error| request_error.to_failure(self.client.guessing))?;
+        let said =
+            said.map_err(|request_error| request_error.into_failure(self.client.guessing))?;
         let Results { results } =
             serde_json::from_slice(&said).map_err(|_| unexpected_response())?;
         for (row, settled) in rows.iter().zip(results) {
@@ -456,7 +457,7 @@ impl Import<'_> {
                 Ok(true)
             }
             Err(RequestError::Refused(refusal)) if refusal.code == "season_over" => Ok(false),
-            Err(request_error) => Err(request_error.to_failure(self.client.guessing)),
+            Err(request_error) => Err(request_error.into_failure(self.client.guessing)),
             Ok(_) => Err(unexpected_response()),
         }
     }

@@ -93,7 +93,7 @@ pub(crate) async fn watch(args: &TopArgs) -> Result<(), Failure> {
                 }
                 ended => {
                     return ended
-                        .map_err(|request_error| request_error.to_failure(client.guessing));
+                        .map_err(|request_error| request_error.into_failure(client.guessing));
                 }
             }
         }

@@ -32,7 +32,7 @@ fn with_other_directory(number: u64) -> Identity {
     let Identity { cluster, id, book, security, .. } = identity("c", number);
     let other = Identity::new(cluster, id, 99, book, security);
     other.update_admission(|admission| {
-        admission.enter(GROUP, vec![(LogIndex(0), members(&[1, 2, 3]))], true)
+        admission.enter(GROUP, vec![(LogIndex(0), members(&[1, 2, 3]))], true);
     });
     other
 }

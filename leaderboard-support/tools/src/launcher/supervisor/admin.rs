@@ -134,7 +134,11 @@ impl Launcher<'_> {
         let led = matches!(member, Member::Node(id) if self.record_isolation(id, is_paused));
         match is_paused {
             true => {
-                self.screen.print_fault(&format!("{member} stands still"), led, &format!("p {key}"))
+                self.screen.print_fault(
+                    &format!("{member} stands still"),
+                    led,
+                    &format!("p {key}"),
+                );
             }
             false => self.screen.print_healed(&format!("{member} goes on")),
         }
