@@ -1,4 +1,4 @@
-//! The balancer: one address for the page and the API, in front of all nodes.
+//! The balancer, a reverse proxy: one address for the page and the API, in front of all nodes.
 //!
 //! It distributes requests round robin over the nodes that answer, and tries the next node when one
 //! does not. It sends a write twice only under an `Idempotency-Key`, and adds a key to a write that
@@ -7,22 +7,21 @@
 //! Raft: it reads `outcome` and `retry` in a node's refusal. It sends writes to the leader, which
 //! every answer names, to save a hop, and sends a slow request again when the leader changes.
 //!
-//! The life of a request, in the order of the files:
+//! The path of a request through the modules:
 //!
 //! 1. `leaderboard_app_http::connection::framing` rejects requests whose end is ambiguous in the raw bytes.
 //! 2. `server`: hyper parses the requests; connections, headers and waiting times are bounded.
 //! 3. `request` checks the request, buffers its body and rewrites its headers; `origin` adds the
 //!    client's address for the nodes; `session` remembers which state a browser has seen, so that
 //!    no other node shows it an older one.
-//! 4. `forward` tries nodes until one gives an answer or the deadline passes, over the connection
-//!    that requests share (`mux_slot`, `leaderboard_app_http::mux`) or over a separate one (`client`);
-//!    `tried` interprets their answers; `failover` ends tries that wait for a replaced leader;
-//!    `budget` limits retries; `reply` streams the answer to the client.
-//! 5. `nodes`, `node` and `health` track which nodes answer, from requests and from probes; `ejection`
-//!    holds the result for one node; `rotation` picks the next node; `cluster` keeps nodes of other
-//!    clusters out; `members` notices nodes that
-//!    join or leave the cluster.
-//! 6. `status` and `meters` serve `GET /lb/status`, `GET /lb/cluster` and `GET /lb/metrics`.
+//! 4. `forward` tries nodes until one answers or the deadline passes, over a multiplexed connection
+//!    (`mux_slot`, `leaderboard_app_http::mux`) or a separate one (`client`). `attempt` classifies
+//!    each answer; `retry_state` decides on another round; `budget` limits retries; `failover` ends
+//!    attempts that wait for a replaced leader; `reply` streams the answer to the client.
+//! 5. `nodes`, `node` and `health` track which nodes answer, from requests and from probes;
+//!    `circuit_breaker` ejects a node that fails; `rotation` picks the next node; `cluster` keeps
+//!    nodes of other clusters out; `members` notices nodes that join or leave the cluster.
+//! 6. `status` serves `GET /lb/status` and `GET /lb/cluster`, `prometheus` serves `GET /lb/metrics`.
 //!    `launcher` connects to `leaderboard cluster`, if that has started the balancer.
 //! 7. `problem`: refusals that come from the balancer itself (RFC 9457).
 //!

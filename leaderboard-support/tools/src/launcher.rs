@@ -6,9 +6,9 @@
 //! - `plan`: addresses and directories, checked before anything starts;
 //! - `relays`: relays the connections between the nodes, so that one can be cut off;
 //! - `process`: one child process, from its start to its end;
-//! - `launcher`: the loop that reacts to children, signals, `commands` and, from the page, the `control_socket`;
+//! - `supervisor`: the loop that reacts to children, signals, `commands` and, from the page, the `control_socket`;
 //! - `load`: writes scores and counts them;
-//! - `observer`: turns the status of the nodes into news;
+//! - `observer`: polls the status of the nodes, and reports changes;
 //! - `screen`: prints the output.
 
 use crate::exit::{BAD_USAGE, FAILED, Failure};
