@@ -1,4 +1,7 @@
 //! The HTTP client of the commands: requests to one address.
+//!
+//! `failover` tries one address after another; `download` saves long responses; `view` has the types
+//! of responses, `request_error` the errors, and `args` the options that all commands share.
 
 use std::error::Error as _;
 use std::io;
