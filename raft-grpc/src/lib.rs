@@ -5,59 +5,8 @@
 //! [`RaftHandle`]. The protocol is in [`raft_core`] and the log in [`raft_wal`]; this crate adds
 //! the network between the nodes and the event loop that drives a node.
 //!
-//! # Your first state machine
-//!
-//! ```
-//! use std::collections::BTreeMap;
-//!
-//! use bytes::Bytes;
-//! use raft_grpc::{
-//!     AppliedEntry, Capture, Consistency, NodeConfig, NodeId, RestoreError, StateMachine,
-//! };
-//!
-//! /// Remembers what was said last.
-//! #[derive(Default)]
-//! struct Register(Bytes);
-//!
-//! impl StateMachine for Register {
-//!     fn apply(&mut self, entry: &AppliedEntry) -> Bytes {
-//!         std::mem::replace(&mut self.0, entry.command.clone())
-//!     }
-//!
-//!     fn snapshot(&self) -> Capture {
-//!         self.0.clone().into()
-//!     }
-//!
-//!     fn restore(&self, snapshot: &mut dyn std::io::Read) -> Result<Self, RestoreError> {
-//!         let mut said = Vec::new();
-//!         snapshot.read_to_end(&mut said)?;
-//!         Ok(Self(said.into()))
-//!     }
-//! }
-//!
-//! # #[tokio::main(flavor = "current_thread")]
-//! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-//! # let dir = tempfile::tempdir()?;
-//! # let data_dir = dir.path().join("n1");
-//! # let (listen, address) = ("127.0.0.1:0".parse()?, "localhost:7081".to_owned());
-//! let n1 = NodeId::new(1).expect("not zero");
-//! // Every member with its address; here it is a cluster of one.
-//! let peers = BTreeMap::from([(n1, address)]);
-//! let config = NodeConfig::new("demo", n1, data_dir, listen, peers);
-//! let (node, task) = raft_grpc::start(config, Register::default()).await?;
-//!
-//! let applied = node.propose("hello".into()).await?;
-//! println!("entry {}, before it {:?}", applied.position, applied.response);
-//! assert_eq!(node.read(Consistency::Linearizable).await?.0, "hello");
-//!
-//! node.shutdown().await;
-//! task.wait().await?;
-//! # Ok(())
-//! # }
-//! ```
-//!
-//! The [`guide`] continues from here: commands that take effect exactly once, changes of members,
-//! backups and tests.
+//! **Begin with the [`guide`]**: it has a complete program, and continues with exactly-once
+//! commands, reads, members, security, backups and tests. This page describes how the crate works.
 //!
 //! # Data flow
 //!

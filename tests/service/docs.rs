@@ -16,6 +16,7 @@ mod figures;
 mod links;
 mod monitoring;
 mod reference;
+mod routes;
 mod run;
 mod shell;
 mod transcript;
@@ -62,6 +63,7 @@ pub(crate) fn trials() -> Vec<Trial> {
             move || Ok(figures::check(&pages)?)
         }),
         Trial::test("docs::command_reference_is_up_to_date", || Ok(reference::check()?)),
+        Trial::test("docs::route_table_is_up_to_date", || Ok(routes::check()?)),
         Trial::test("docs::alerts_and_dashboard_use_existing_metrics", || Ok(monitoring::check()?)),
     ];
     trials.extend(trouble::trials());
@@ -95,6 +97,19 @@ fn supports_json_flag(curl: &str) -> bool {
 
 fn repo_root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
+}
+
+/// Checks that a page has the text that was generated for it, or updates it on request.
+fn check_generated(page: &str, text: &str) -> crate::real::Result<()> {
+    let path = repo_root().join(page);
+    if std::fs::read_to_string(&path).unwrap_or_default() == text {
+        return Ok(());
+    }
+    if std::env::var_os(UPDATE).is_some() {
+        return Ok(std::fs::write(path, text)?);
+    }
+    Err(format!("{page} is out of date: `{UPDATE}=1 cargo test --test service docs::` renews it")
+        .into())
 }
 
 /// All pages, as paths from the root of the repository.

@@ -1,105 +1,138 @@
-//! Generates `docs/commands.md`, the page of all commands, from the definition that `--help` shows.
+//! Generates `docs/commands.md`, the index of all commands and options, from the definition that
+//! `--help` shows.
 
 use std::collections::BTreeMap;
-use std::fmt::{self, Write as _};
+use std::fmt::Write as _;
 
 use clap::{Arg, Command};
 
-use super::{UPDATE, repo_root};
+use super::check_generated;
 use crate::real::Result;
 
 const PAGE: &str = "docs/commands.md";
 
 const HEAD: &str = "\
-<!-- Made from the definition of the commands: `UPDATE_GOLDENFILES=1 cargo test --test service docs::` renews it. -->
+<!-- Generated from the definition of the commands: `UPDATE_GOLDENFILES=1 cargo test --test service docs::` renews it. -->
 
-# All commands
+# Command reference
 
-`--help` shows the same for each command. You can also set an option by its variable, or in the `--config` file. The command
-line overrides the variable, and the variable overrides the file. An empty variable counts as unset. Every command accepts `--config`, `--log` and `--log-format`.
+This page lists every command and option of `leaderboard`. `leaderboard COMMAND --help` and the manual pages describe them in full, with examples and exit codes.
 
+The options in the sections below have environment variables: `--data-dir` is `LEADERBOARD_DATA_DIR`, and so on. The command line overrides the variable,
+and the variable overrides the `--config` file. An empty variable counts as unset.
 ";
 
-const TABLE: &str = "| option | |\n|---|---|\n";
+const COMMAND_TABLE: &str = "| command | purpose | options |\n|---|---|---|\n";
 
-/// Options of at least this many commands are described once, at the top.
-const SHARED_FROM: usize = 2;
+/// The commands whose own options get a section: operators write configuration files for them.
+const SERVERS: [&str; 2] = ["node", "balancer"];
+
+const EVERY_COMMAND: &str = "every command";
+const CLIENTS: &str = "clients";
 
 /// Checks that the page is up to date, or updates it on request.
 pub(crate) fn check() -> Result<()> {
-    let (page, path) = (render_page()?, repo_root().join(PAGE));
-    if std::env::var_os(UPDATE).is_some() {
-        std::fs::write(&path, &page)?;
-    }
-    if std::fs::read_to_string(&path).unwrap_or_default() == page {
-        return Ok(());
-    }
-    Err(format!("{PAGE} is out of date: `{UPDATE}=1 cargo test --test service docs::` renews it")
-        .into())
+    check_generated(PAGE, &render_page()?)
 }
 
-fn render_page() -> Result<String, fmt::Error> {
+fn render_page() -> Result<String> {
     let mut root = leaderboard_app::cli::command().disable_help_subcommand(true);
     root.build();
     let mut commands = Vec::new();
     collect_commands(&root, "", &mut commands);
-    let mut count: BTreeMap<String, usize> = BTreeMap::new();
-    for arg in commands.iter().flat_map(|(_, command)| options(command)) {
-        if arg.get_long().is_some() {
-            *count.entry(option_row(arg)).or_default() += 1;
+    let mut users: BTreeMap<String, Vec<&str>> = BTreeMap::new();
+    for (name, command) in &commands {
+        for arg in options(command) {
+            check_variable_name(arg)?;
+            users.entry(option_row(arg)).or_default().push(name);
         }
     }
-    let everywhere = commands.len();
-    let is_shared =
-        |arg: &Arg| count.get(&option_row(arg)).is_some_and(|count| *count >= SHARED_FROM);
 
-    let mut page = HEAD.to_owned();
-    let shared = count.iter().filter(|(_, count)| **count >= SHARED_FROM);
-    let shared: String = shared.map(|(row, _)| row.as_str()).collect();
-    write!(page, "## Shared options\n\n{TABLE}{shared}")?;
-    for (name, command) in commands {
-        write!(page, "\n## {name}\n\n{}.\n", help_text(command.get_about()))?;
-        if command.has_subcommands() {
-            continue;
+    let (mut clients, mut others) = (String::new(), String::new());
+    let mut sections: BTreeMap<String, Vec<String>> = BTreeMap::new();
+    for (_, command) in &commands {
+        let (mut names, mut links) = (Vec::new(), Vec::new());
+        let mut is_client = false;
+        for arg in options(command) {
+            let row = option_row(arg);
+            let Some(section) = section_of(arg, &users[&row], commands.len()) else {
+                // The usage shows the required ones.
+                names.extend((!arg.is_required_set()).then(|| format!("`{}`", flag(arg))));
+                continue;
+            };
+            if section == CLIENTS {
+                is_client = true;
+            } else if section != EVERY_COMMAND {
+                let anchor = section.replace(' ', "-");
+                push_unique(&mut links, format!("[of {section}](#options-of-{anchor})"));
+            }
+            push_unique(sections.entry(section).or_default(), row);
         }
-        let usage = command.clone().render_usage().to_string();
-        write!(page, "\n```text\n{}\n```\n", usage.trim_start_matches("Usage: "))?;
-        let (shared, own): (Vec<_>, Vec<_>) = options(command).partition(|arg| is_shared(arg));
-        if !own.is_empty() {
-            let rows: String = own.into_iter().map(option_row).collect();
-            write!(page, "\n{TABLE}{rows}")?;
-        }
-        let name = |arg: &&Arg| arg.get_long().map(|name| format!("`--{name}`"));
-        let shared = shared.iter().filter(|arg| count[&option_row(arg)] < everywhere);
-        let shared: Vec<String> = shared.filter_map(name).collect();
-        if !shared.is_empty() {
-            write!(page, "\n[Shared options](#shared-options): {}.\n", shared.join(", "))?;
-        }
-        if let Some(more) = command.get_after_help() {
-            write!(page, "\n```text\n{more}\n```\n")?;
-        }
+        let usage = Command::clone(command).render_usage().to_string();
+        let usage = usage.trim_start_matches("Usage: leaderboard ").replace(" [OPTIONS]", "");
+        let (about, options) = (help_text(command.get_about()), [names, links].concat().join(", "));
+        let table = if is_client { &mut clients } else { &mut others };
+        writeln!(table, "| `{usage}` | {about} | {options} |")?;
+    }
+    let mut page = format!("{HEAD}\n## Servers and local tools\n\n{COMMAND_TABLE}{others}");
+    write!(page, "\n## Clients of a running cluster\n\n{COMMAND_TABLE}{clients}")?;
+    for (section, rows) in sections {
+        write!(page, "\n## Options of {section}\n\n| option | |\n|---|---|\n{}", rows.concat())?;
     }
     Ok(page)
 }
 
-/// Lists all commands, each before its subcommands.
+/// The section that describes an option of these commands. `None`: the page only names it.
+fn section_of(arg: &Arg, users: &[&str], command_count: usize) -> Option<String> {
+    if users.len() == command_count {
+        Some(EVERY_COMMAND.to_owned())
+    } else if users.iter().all(|user| SERVERS.contains(user)) {
+        Some(users.join(" and "))
+    } else {
+        (users.len() > 1 && arg.get_env().is_some()).then(|| CLIENTS.to_owned())
+    }
+}
+
+/// The page gives a rule for the names of variables, in place of the names.
+fn check_variable_name(arg: &Arg) -> Result<()> {
+    let name = arg.get_long().unwrap_or_default().to_uppercase().replace('-', "_");
+    let expected = format!("LEADERBOARD_{name}");
+    if arg.get_env().is_some_and(|variable| variable != expected.as_str()) {
+        return Err(format!("{PAGE} says that the variable of {} is {expected}", flag(arg)).into());
+    }
+    Ok(())
+}
+
+fn push_unique(list: &mut Vec<String>, item: String) {
+    if !list.contains(&item) {
+        list.push(item);
+    }
+}
+
+/// Lists all commands that have no subcommands.
 fn collect_commands<'c>(command: &'c Command, path: &str, found: &mut Vec<(String, &'c Command)>) {
     for inner in command.get_subcommands() {
         let name = format!("{path}{}", inner.get_name());
-        found.push((name.clone(), inner));
-        collect_commands(inner, &format!("{name} "), found);
+        if inner.has_subcommands() {
+            collect_commands(inner, &format!("{name} "), found);
+        } else {
+            found.push((name, inner));
+        }
     }
 }
 
 fn options(command: &Command) -> impl Iterator<Item = &Arg> {
     let is_help = |arg: &Arg| matches!(arg.get_id().as_str(), "help" | "version");
-    command.get_arguments().filter(move |arg| !arg.is_hide_set() && !is_help(arg))
+    let is_listed = move |arg: &&Arg| !arg.is_positional() && !arg.is_hide_set() && !is_help(arg);
+    command.get_arguments().filter(is_listed)
 }
 
-/// The row of an option in a table: its syntax and its meaning.
+/// The row of an option in a table: its syntax, its meaning and its default.
 fn option_row(arg: &Arg) -> String {
-    let mut about = vec![help_text(arg.get_help())];
+    let (mut syntax, mut about) = (flag(arg), vec![summary(&help_text(arg.get_help()))]);
     if arg.get_action().takes_values() {
+        let values = arg.get_value_names().unwrap_or_default().iter();
+        syntax.extend(values.map(|name| format!(" <{name}>")));
         let choices = arg.get_possible_values();
         let choices: Vec<_> = choices.iter().map(|it| format!("`{}`", it.get_name())).collect();
         let defaults = arg.get_default_values().iter().map(|it| it.to_string_lossy());
@@ -107,19 +140,25 @@ fn option_row(arg: &Arg) -> String {
         about.extend((!choices.is_empty()).then(|| format!("One of {}", choices.join(", "))));
         about.extend((!defaults.is_empty()).then(|| format!("Default: {}", defaults.join(", "))));
     }
-    about.extend(arg.get_env().map(|it| format!("Variable: `{}`", it.to_string_lossy())));
+    about.extend(arg.get_env().is_none().then(|| "No variable".to_owned()));
     let about = about.join(". ").replace('|', "\\|").replace('<', "&lt;");
-    format!("| `{}` | {about} |\n", option_syntax(arg))
+    format!("| `{syntax}` | {about} |\n")
 }
 
-/// The syntax of an option: `-o, --output <FORMAT>`, or `<FILE>`.
-fn option_syntax(arg: &Arg) -> String {
-    let short = arg.get_short().map(|short| format!("-{short}"));
-    let long = arg.get_long().map(|long| format!("--{long}"));
-    let names: Vec<String> = short.into_iter().chain(long).collect();
-    let values = arg.get_value_names().unwrap_or_default().iter().map(|name| format!("<{name}>"));
-    let values = if arg.get_action().takes_values() { values.collect() } else { Vec::new() };
-    [names.join(", "), values.join(" ")].join(" ").trim().to_owned()
+/// The first sentence of an option's help, and the `[default: …]` at its end.
+fn summary(help: &str) -> String {
+    let (text, default) = help.split_at(help.find(" [default: ").unwrap_or(help.len()));
+    // "e.g. 3s" does not end a sentence.
+    let begins_sentence = |next: char| next.is_uppercase() || next == '`';
+    let mut stops = text.match_indices(". ").map(|(at, _)| at);
+    let end = stops.find(|at| text[at + 2..].starts_with(begins_sentence)).unwrap_or(text.len());
+    format!("{}{default}", &text[..end])
+}
+
+/// The long name of an option, or else the short one.
+fn flag(arg: &Arg) -> String {
+    let short = || arg.get_short().map(|short| format!("-{short}"));
+    arg.get_long().map(|long| format!("--{long}")).or_else(short).unwrap_or_default()
 }
 
 fn help_text(help: Option<&clap::builder::StyledStr>) -> String {
