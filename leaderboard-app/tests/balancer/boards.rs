@@ -4,8 +4,9 @@ use leaderboard_app::balancer::BalancerConfig;
 use serde_json::{Value, json};
 
 use crate::fake::{Action, Node};
-use crate::harness::{Reply, TestBalancer, test_config};
+use crate::harness::{TestBalancer, test_config};
 use crate::lagging::Cluster;
+use crate::response::TestResponse;
 
 const JSON: &[(&str, &str)] = &[("content-type", "application/json")];
 
@@ -18,10 +19,10 @@ fn writes_get_idempotency_key_and_reads_rotate() {
                 .await;
         let send = async |method, target, body: Value| {
             let reply = front.request(method, target, JSON, &body.to_string()).await;
-            assert!(matches!(reply.status, 200 | 201), "{reply:?}");
+            assert!(matches!(reply.status.as_u16(), 200 | 201), "{reply:?}");
             reply
         };
-        let has_key = |reply: &Reply| reply.header("idempotency-key").is_some();
+        let has_key = |reply: &TestResponse| reply.header("idempotency-key").is_some();
         assert!(has_key(&send("PUT", "/v1/boards/a%2Fb", json!({})).await));
         let scores =
             json!({ "scores": [{ "player": "x", "score": 1 }, { "player": "y", "score": 2 }] });
@@ -55,7 +56,10 @@ fn delayed_duplicate_of_rejected_delete_has_no_effect() {
         config.nodes.push(cluster.nodes[0].clone());
         let front = TestBalancer::with_config(config).await;
         let refused = front.request("DELETE", "/v1/boards/cup", &[], "").await;
-        assert_eq!((refused.status, &refused.json()["outcome"]), (404, &json!("not_applied")));
+        assert_eq!(
+            (refused.status.as_u16(), &refused.json()["outcome"]),
+            (404, &json!("not_applied"))
+        );
         assert_eq!(front.request("PUT", "/v1/boards/cup", JSON, "{}").await.status, 201);
 
         let copy = &paused.requests()[0];

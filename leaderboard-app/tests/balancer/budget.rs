@@ -21,7 +21,7 @@ async fn exhaust_budget(way: Transport, nodes: &[&Node]) -> Arc<TestBalancer> {
     // A hundred retries are free, and each of these requests uses three.
     for _ in 0..50 {
         let front = Arc::clone(&front);
-        clients.spawn(async move { front.post("/add_vote", "{}").await.status });
+        clients.spawn(async move { front.post("/add_vote", "{}").await.status.as_u16() });
     }
     assert_eq!(clients.join_all().await, [503; 50]);
     let budget = front.get("/lb/status").await.json()["retry_budget"]["writes"].take();
@@ -46,7 +46,7 @@ async fn exhausted_budget_allows_one_attempt(way: Transport) {
         .for_each(|node| node.set_behaviour(|_| Action::problem(504, "unknown", "same_key_only")));
     let before = tries();
     let reply = front.post("/add_vote", "{}").await;
-    assert_eq!((tries() - before, reply.status), (1, 504));
+    assert_eq!((tries() - before, reply.status.as_u16()), (1, 504));
     assert_eq!(reply.json()["code"], "x", "the node's own words");
 }
 

@@ -79,7 +79,7 @@ async fn start_balancer(addresses: &[TcpProxy]) -> TestBalancer {
 }
 
 async fn post_vote(front: &TestBalancer) -> u16 {
-    front.post("/add_vote?player=a", "").await.status
+    front.post("/add_vote?player=a", "").await.status.as_u16()
 }
 
 async fn foreign_flags(front: &TestBalancer) -> Vec<bool> {
@@ -141,12 +141,12 @@ async fn sole_foreign_responder_at_startup_gets_no_writes() {
     [0, 2].into_iter().for_each(|at| addresses[at].retarget(None));
     let front = start_balancer(&addresses).await;
     let refused = front.post("/add_vote?player=a", "").await;
-    assert_eq!((refused.status, other.applied_votes()), (503, 0));
+    assert_eq!((refused.status.as_u16(), other.applied_votes()), (503, 0));
     assert!(refused.text().contains("outdated addresses"), "{}", refused.text());
     assert_eq!(front.get("/readyz").await.status, 503);
     assert_eq!(front.get("/top_n_scores").await.status, 503);
     let stale = front.get("/top_n_scores?consistency=stale").await;
-    assert_eq!((stale.status, stale.header("raft-cluster")), (200, Some("unconfirmed")));
+    assert_eq!((stale.status.as_u16(), stale.header("raft-cluster")), (200, Some("unconfirmed")));
 
     [0, 2].into_iter().for_each(|at| addresses[at].retarget(Some(&own)));
     let noticing = async { while foreign_flags(&front).await != [false, true, false] {} };

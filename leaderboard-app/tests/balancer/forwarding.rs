@@ -100,7 +100,7 @@ async fn response_is_relayed_without_hop_by_hop_headers(way: Transport) {
     .await;
     let front = way.start_balancer(&[&node]).await;
     let reply = front.get("/player_rankings").await;
-    assert_eq!((reply.status, reply.text()), (422, "{}"));
+    assert_eq!((reply.status.as_u16(), reply.text()), (422, "{}"));
     for gone in ["x-private", "keep-alive"] {
         assert_eq!(reply.header(gone), None, "{gone}");
     }
@@ -114,7 +114,7 @@ async fn head_request_gets_length_without_body() {
     let node = Node::named("four").await;
     let front = TestBalancer::start(&[&node]).await;
     let reply = front.request("HEAD", "/", &[], "").await;
-    assert_eq!((reply.status, reply.text()), (200, ""));
+    assert_eq!((reply.status.as_u16(), reply.text()), (200, ""));
     assert_eq!(reply.header("content-length"), Some("4"));
 }
 

@@ -6,17 +6,17 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::header::HOST;
-use http::{HeaderMap, Request, Response};
-use http_body_util::{BodyExt, Full};
+use http::{Request, Response};
+use http_body_util::Full;
 use hyper::body::Incoming;
 use hyper::client::conn::http1::{SendRequest, handshake};
 use hyper_util::rt::TokioIo;
 use leaderboard_app::balancer::{Balancer, BalancerConfig};
-use serde_json::Value;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
 use crate::fake::{Node, with_timeout};
+use crate::response::TestResponse;
 use crate::slow_clients::connect;
 
 /// A balancer in front of nodes, and a client of it.
@@ -27,37 +27,9 @@ pub(crate) struct TestBalancer {
     serving: JoinHandle<()>,
 }
 
-/// A whole reply.
-#[derive(Debug)]
-pub(crate) struct Reply {
-    pub(crate) status: u16,
-    pub(crate) headers: HeaderMap,
-    pub(crate) body: Bytes,
-}
-
-impl Reply {
+impl TestResponse {
     pub(crate) fn text(&self) -> &str {
         str::from_utf8(&self.body).unwrap()
-    }
-
-    pub(crate) fn json(&self) -> Value {
-        serde_json::from_slice(&self.body).unwrap()
-    }
-
-    pub(crate) fn header(&self, name: &str) -> Option<&str> {
-        self.headers.get(name).map(|value| value.to_str().unwrap())
-    }
-
-    /// Asserts that the reply is a problem document with these values.
-    #[track_caller]
-    pub(crate) fn assert_problem(&self, status: u16, code: &str, outcome: &str, retry: &str) {
-        assert_eq!(self.status, status, "{self:?}");
-        assert_eq!(self.header("content-type"), Some("application/problem+json"));
-        let problem = self.json();
-        let words = ["code", "outcome", "retry"].map(|word| problem[word].as_str().unwrap());
-        assert_eq!(words, [code, outcome, retry], "{problem}");
-        assert_eq!(problem["status"], status);
-        assert!(!problem["detail"].as_str().unwrap().is_empty());
     }
 }
 
@@ -109,11 +81,11 @@ impl TestBalancer {
         response
     }
 
-    pub(crate) async fn get(&self, target: &str) -> Reply {
+    pub(crate) async fn get(&self, target: &str) -> TestResponse {
         self.request("GET", target, &[], "").await
     }
 
-    pub(crate) async fn post(&self, target: &str, body: &str) -> Reply {
+    pub(crate) async fn post(&self, target: &str, body: &str) -> TestResponse {
         self.request("POST", target, &[], body).await
     }
 
@@ -123,18 +95,13 @@ impl TestBalancer {
         target: &str,
         headers: &[(&str, &str)],
         body: &str,
-    ) -> Reply {
+    ) -> TestResponse {
         let mut request = Request::builder().method(method).uri(target);
         for (name, value) in headers {
             request = request.header(*name, *value);
         }
         let request = request.body(Full::from(body.to_owned())).unwrap();
-        let replying = async {
-            let (head, body) = self.send(request).await.into_parts();
-            let body = body.collect().await.unwrap().to_bytes();
-            Reply { status: head.status.as_u16(), headers: head.headers, body }
-        };
-        with_timeout("a reply", replying).await
+        with_timeout("a reply", async { TestResponse::read(self.send(request).await).await }).await
     }
 
     /// Waits until the balancer considers each node healthy (`true`) or down, in order.

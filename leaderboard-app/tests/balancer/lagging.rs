@@ -11,7 +11,8 @@ use raft_grpc::{NodeConfig, NodeId, PeerSecurity};
 use raft_testkit::{Machine, World};
 
 use crate::fake::with_timeout;
-use crate::harness::{Reply, TestBalancer};
+use crate::harness::TestBalancer;
+use crate::response::TestResponse;
 use crate::worlds::{in_world, seed};
 
 /// Three real nodes on simulated machines.
@@ -60,7 +61,7 @@ impl Cluster {
 struct Browser(BTreeMap<String, String>);
 
 impl Browser {
-    async fn request(&mut self, front: &TestBalancer, method: &str, target: &str) -> Reply {
+    async fn request(&mut self, front: &TestBalancer, method: &str, target: &str) -> TestResponse {
         let jar: Vec<_> = self.0.iter().map(|(name, value)| format!("{name}={value}")).collect();
         let jar = jar.join("; ");
         let headers = [("sec-fetch-site", "same-origin"), ("cookie", jar.as_str())];
@@ -77,8 +78,8 @@ impl Browser {
 const VOTE: &str = "/add_vote?player=a";
 
 /// The score in a reply, or 0 if the node does not know the player yet.
-fn score(reply: &Reply) -> i64 {
-    assert!(matches!(reply.status, 200 | 404), "{reply:?}");
+fn score(reply: &TestResponse) -> i64 {
+    assert!(matches!(reply.status.as_u16(), 200 | 404), "{reply:?}");
     reply.json()["score"].as_i64().unwrap_or(0)
 }
 

@@ -21,6 +21,8 @@ mod members;
 mod multiplexing;
 mod mux;
 mod raw;
+#[path = "../common/response.rs"]
+mod response;
 mod retries;
 mod sessions;
 #[path = "../common/slow.rs"]

@@ -13,7 +13,8 @@ use raft_grpc::{NodeConfig, NodeId};
 use serde_json::json;
 
 use crate::fake::{unique_loopback, wait_until, with_timeout};
-use crate::harness::{Reply, TestBalancer};
+use crate::harness::TestBalancer;
+use crate::response::TestResponse;
 
 const KEY: (&str, &str) = ("authorization", "Bearer play");
 
@@ -45,7 +46,7 @@ async fn balancer_follows_members_joining_and_leaving() {
         ..BalancerConfig::new("127.0.0.1:0".parse().unwrap(), vec![first.http_address().into()])
     };
     let front = TestBalancer::with_config(config).await;
-    let send = async |method, target: &str, body: &str| -> Reply {
+    let send = async |method, target: &str, body: &str| -> TestResponse {
         let json = (!body.is_empty()).then_some(("content-type", "application/json"));
         let headers: Vec<_> = json.into_iter().chain([KEY]).collect();
         let reply = front.request(method, target, &headers, body).await;

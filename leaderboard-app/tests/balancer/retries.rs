@@ -91,7 +91,7 @@ async fn write_to_dying_node_is_retried_with_same_key(way: Transport) {
     let body = r#"{"player":"alice"}"#;
 
     let reply = front.post("/add_vote", body).await;
-    assert_eq!((reply.status, reply.text()), (200, "counted"));
+    assert_eq!((reply.status.as_u16(), reply.text()), (200, "counted"));
     let (first, second) = (&broken.requests()[0], &good.requests()[0]);
     assert_eq!((&first.body[..], &second.body[..]), (body.as_bytes(), body.as_bytes()));
     assert_eq!((first.transport(), second.transport()), (way, way));
@@ -223,7 +223,7 @@ async fn node_rejection_is_relayed_at_deadline(way: Transport) {
     let front = way.start_balancer(&[&node]).await;
     let started = Instant::now();
     let reply = front.request("POST", "/", &[("Request-Timeout", "1s")], "").await;
-    assert_eq!((reply.status, reply.json()["code"].as_str()), (503, Some("x")));
+    assert_eq!((reply.status.as_u16(), reply.json()["code"].as_str()), (503, Some("x")));
     assert!(started.elapsed() >= Duration::from_millis(900), "it was worth asking for a while");
     assert!(node.requests().len() > 2);
 }
@@ -233,7 +233,7 @@ async fn overload_rejection_limits_retries(way: Transport) {
     let nodes = [Node::start(overloaded).await, Node::start(overloaded).await];
     let front = way.start_balancer(&nodes.each_ref()).await;
     let reply = front.post("/add_vote", "{}").await;
-    assert_eq!((reply.status, reply.json()["code"].as_str()), (503, Some("overloaded")));
+    assert_eq!((reply.status.as_u16(), reply.json()["code"].as_str()), (503, Some("overloaded")));
     assert!(nodes.iter().all(|node| node.requests().len() <= 2));
 }
 
@@ -261,7 +261,10 @@ async fn recorded_rejection_resolves_unknown_outcome(way: Transport) {
     .await;
     let front = way.start_balancer(&[&broken, &refusing]).await;
     let reply = front.request("DELETE", "/v1/boards/b", &[], "").await;
-    assert_eq!((reply.status, reply.json()["outcome"].as_str()), (404, Some("not_applied")));
+    assert_eq!(
+        (reply.status.as_u16(), reply.json()["outcome"].as_str()),
+        (404, Some("not_applied"))
+    );
     assert_eq!(broken.requests()[0].idempotency_key(), refusing.requests()[0].idempotency_key());
 }
 
@@ -410,7 +413,7 @@ async fn unapplied_admin_request_is_retried_on_next_node(way: Transport) {
     let front = way.start_balancer(&[&dead, &refusing, &done]).await;
     for _ in 0..3 {
         let reply = front.request("DELETE", "/v1/cluster/members/4", &[], "").await;
-        assert_eq!((reply.status, reply.text()), (200, "done"));
+        assert_eq!((reply.status.as_u16(), reply.text()), (200, "done"));
     }
     assert!(done.requests().iter().all(|seen| seen.header("idempotency-key").is_none()));
     assert!(!refusing.requests().is_empty());

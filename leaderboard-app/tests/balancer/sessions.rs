@@ -5,8 +5,8 @@ use http::Response;
 use http_body_util::Full;
 
 use crate::fake::{Action, Node};
-use crate::harness::Reply;
 use crate::mux::{Transport, both_ways};
+use crate::response::TestResponse;
 
 both_ways![run:
     browser_session_carries_min_index_via_cookie,
@@ -31,7 +31,7 @@ fn reply_at_index(index: u64, level: &str) -> Action {
 }
 
 /// The cookies that a browser keeps from a reply.
-fn cookies(reply: &Reply) -> Vec<&str> {
+fn cookies(reply: &TestResponse) -> Vec<&str> {
     let cookies = reply.headers.get_all("set-cookie").iter();
     let pair = |cookie: &'_ http::HeaderValue| cookie.to_str().unwrap().find(';');
     cookies.map(|cookie| &cookie.to_str().unwrap()[..pair(cookie).unwrap()]).collect()

@@ -67,7 +67,7 @@ fn concurrent_polls_share_one_overview() {
         let mut pages = JoinSet::new();
         for _ in 0..20 {
             let front = Arc::clone(&front);
-            pages.spawn(async move { front.get("/lb/cluster").await.status });
+            pages.spawn(async move { front.get("/lb/cluster").await.status.as_u16() });
         }
         assert_eq!(pages.join_all().await, [200; 20]);
         let asked = node.requests().len();
@@ -131,5 +131,5 @@ async fn request_id_is_propagated_end_to_end() {
         }
     }
     let refused = front.request("TRACE", "/", &[("x-request-id", "mine")], "").await;
-    assert_eq!((refused.status, refused.header("x-request-id")), (405, Some("mine")));
+    assert_eq!((refused.status.as_u16(), refused.header("x-request-id")), (405, Some("mine")));
 }

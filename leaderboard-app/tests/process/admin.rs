@@ -1,9 +1,7 @@
 //! Operators change a cluster in use: a node joins, one leaves, leadership moves, and no
 //! acknowledged write is lost or counted twice.
 
-use std::io::{Read as _, Write as _};
-use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
-use std::path::Path;
+use std::net::{Ipv4Addr, TcpListener};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
@@ -11,93 +9,14 @@ use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
-use crate::running::{ChildProcess, TEST_TIMEOUT, leaderboard, wait_until_ready};
+use crate::cluster::{ClusterLayout, free_addresses};
+use crate::running::{
+    ChildProcess, TEST_TIMEOUT, leaderboard, run_cli, run_cli_ok, start_single_node, try_request,
+    wait_until_ready,
+};
 
 /// The number of entries in the snapshot that a joining node gets. The log keeps fewer after it.
 const COMPACTED: u64 = 100;
-
-/// Unused local addresses. On Linux all of 127.0.0.0/8 is this machine.
-pub(crate) fn free_addresses<const N: usize>() -> [SocketAddr; N] {
-    let [_, a, b, c] = std::process::id().to_be_bytes();
-    let other = Ipv4Addr::new(127, 65 + (a & 63), b, c);
-    let ip = if cfg!(target_os = "linux") { other } else { Ipv4Addr::LOCALHOST };
-    // Bind all of them at once, so that they differ, then release them.
-    let taken: [TcpListener; N] = std::array::from_fn(|_| TcpListener::bind((ip, 0)).unwrap());
-    taken.map(|listener| listener.local_addr().unwrap())
-}
-
-/// The addresses and directories of nodes 1 to 4. Nodes 1 to 3 found the cluster.
-pub(crate) struct ClusterLayout {
-    http: [SocketAddr; 4],
-    raft: [SocketAddr; 4],
-    data: tempfile::TempDir,
-}
-
-impl ClusterLayout {
-    pub(crate) fn new() -> Self {
-        let free: [SocketAddr; 8] = free_addresses();
-        let half = |from: usize| std::array::from_fn(|at| free[from + at]);
-        Self { http: half(0), raft: half(4), data: tempfile::tempdir().unwrap() }
-    }
-
-    pub(crate) fn http_address(&self, id: usize) -> String {
-        self.http[id - 1].to_string()
-    }
-
-    pub(crate) fn raft_address(&self, id: usize) -> String {
-        self.raft[id - 1].to_string()
-    }
-
-    pub(crate) fn start_node(&self, id: usize, more: &[&str]) -> ChildProcess {
-        let peers: Vec<String> =
-            (1..=3).map(|id| format!("{id}={}", self.raft_address(id))).collect();
-        let directory = self.data.path().join(id.to_string());
-        let mut command = leaderboard(&["node", "--id", &id.to_string()]);
-        command.args(["--http", &self.http_address(id), "--raft", &self.raft_address(id)]);
-        command.args(["--peers", &peers.join(","), "--data-dir"]).arg(directory);
-        command.args(["--snapshot-after-bytes", "4KiB", "--trailing-bytes-max", "1KiB"]);
-        command.args(more);
-        ChildProcess::start(command)
-    }
-
-    /// The cluster as a node reports it.
-    fn cluster_status(&self, id: usize) -> Value {
-        let answer =
-            try_request(&self.http_address(id), "GET /v1/cluster", "").expect("the node answers");
-        serde_json::from_str(&answer.1).unwrap()
-    }
-
-    /// Waits until a node reports a cluster that satisfies `is_so`.
-    fn wait_for(&self, id: usize, what: &str, is_so: impl Fn(&Value) -> bool) -> Value {
-        let deadline = Instant::now() + TEST_TIMEOUT;
-        loop {
-            let cluster = self.cluster_status(id);
-            if is_so(&cluster) {
-                return cluster;
-            }
-            assert!(Instant::now() < deadline, "{what} does not come true: {cluster}");
-            std::thread::sleep(Duration::from_millis(10));
-        }
-    }
-
-    /// Waits until a node knows the leader, and returns it.
-    fn wait_for_leader(&self, id: usize) -> usize {
-        let cluster = self.wait_for(id, "a leader", |cluster| cluster["leader"].is_u64());
-        usize::try_from(cluster["leader"].as_u64().unwrap()).unwrap()
-    }
-}
-
-/// Sends one request on its own connection. Returns the status and body if the answer is complete.
-fn try_request(address: &str, head: &str, more: &str) -> Option<(u16, String)> {
-    let mut stream = TcpStream::connect(address).ok()?;
-    stream.set_read_timeout(Some(TEST_TIMEOUT)).ok()?;
-    let fixed = "host: a\r\nconnection: close\r\ncontent-length: 0\r\n";
-    write!(stream, "{head} HTTP/1.1\r\n{fixed}{more}\r\n").ok()?;
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).ok()?;
-    let (head, body) = answer.split_once("\r\n\r\n")?;
-    Some((head.split(' ').nth(1)?.parse().ok()?, body.to_owned()))
-}
 
 /// A client that adds one vote after the other at any node, and repeats each until it is
 /// acknowledged.
@@ -138,23 +57,6 @@ impl BackgroundVoter {
     }
 }
 
-/// Runs an operator's command. Returns its exit code, standard output and standard error.
-pub(crate) fn run_cli(words: &str, endpoints: &[String]) -> (Option<i32>, String, String) {
-    let words: Vec<&str> = words.split(' ').collect();
-    let mut command = leaderboard(&words);
-    command.args(["--endpoints", &endpoints.join(",")]);
-    let output = command.output().unwrap();
-    let text = |bytes| String::from_utf8(bytes).unwrap();
-    (output.status.code(), text(output.stdout), text(output.stderr))
-}
-
-/// Runs a command that must succeed. Returns its output.
-pub(crate) fn run_cli_ok(words: &str, at: &str) -> String {
-    let (code, stdout, stderr) = run_cli(words, &[at.to_owned()]);
-    assert_eq!(code, Some(0), "{words}: {stdout}{stderr}");
-    stdout
-}
-
 #[test]
 fn membership_and_leader_changes_under_load_lose_no_write() {
     let plan = ClusterLayout::new();
@@ -165,19 +67,39 @@ fn membership_and_leader_changes_under_load_lose_no_write() {
         wait_until_ready(&plan.http_address(id));
     }
     let trickle = BackgroundVoter::start((1..=3).map(|id| plan.http_address(id)).collect());
+
+    nodes.push(add_fourth_node(&plan));
+    let gone = remove_leader(&plan, &mut nodes);
+    let left: Vec<usize> = (1..=4).filter(|&id| id != gone).collect();
+    let is_another = |it: &Value| it["leader"].is_u64() && it["leader"] != gone as u64;
+    plan.wait_for(left[0], "another leader", is_another);
+    transfer_leadership(&plan, &left);
+
+    let acknowledged = trickle.finish();
+    for &id in &left {
+        let (status, row) =
+            try_request(&plan.http_address(id), "GET /player_rankings?player=trickle", "").unwrap();
+        assert_eq!(status, 200, "{row}");
+        assert!(row.contains(&format!(r#""score":{acknowledged},"#)), "{acknowledged}: {row}");
+    }
+    assert_cluster_healthy(&plan, &left);
+    assert_invalid_commands_fail(&plan, &left);
+}
+
+/// Adds node 4 before it runs, through a follower, and starts it. It needs a snapshot.
+fn add_fourth_node(plan: &ClusterLayout) -> ChildProcess {
     let first = plan.wait_for_leader(1);
     let follower = first % 3 + 1;
     plan.wait_for(first, "a snapshot", |it| it["snapshot_index"].as_u64() > Some(COMPACTED));
 
-    // Add the node before it runs, through a follower.
     let add = format!("members add 4 {} {}", plan.raft_address(4), plan.http_address(4));
     let joins = std::thread::spawn({
         let (add, at) = (add.clone(), plan.http_address(follower));
         move || run_cli_ok(&add, &at)
     });
     plan.wait_for(first, "a learner", |it| it["members"].as_array().unwrap().len() == 4);
-    nodes.push(plan.start_node(4, &["--join"]));
-    nodes[3].wait_for_log("restored a snapshot");
+    let mut node = plan.start_node(4, &["--join"]);
+    node.wait_for_log("restored a snapshot");
     assert_eq!(joins.join().unwrap(), "node 4 is a voter now\n");
     assert_eq!(run_cli_ok(&add, &plan.http_address(follower)), "node 4 is a voter already\n");
     wait_until_ready(&plan.http_address(4));
@@ -191,8 +113,11 @@ fn membership_and_leader_changes_under_load_lose_no_write() {
         told.count() == 4
     };
     plan.wait_for(4, "all addresses", complete);
+    node
+}
 
-    // Remove the leader, through the new node.
+/// Removes the leader through node 4, and stops it. Returns its id.
+fn remove_leader(plan: &ClusterLayout, nodes: &mut [ChildProcess]) -> usize {
     let gone = plan.wait_for_leader(4);
     let removed = run_cli_ok(&format!("members remove {gone}"), &plan.http_address(4));
     assert_eq!(removed, format!("node {gone} is no longer a member; stop its process\n"));
@@ -209,11 +134,11 @@ fn membership_and_leader_changes_under_load_lose_no_write() {
     assert_eq!(nodes[gone - 1].exit_code(), Some(0));
     let again = run_cli_ok(&format!("members remove {gone}"), &plan.http_address(4));
     assert_eq!(again, format!("node {gone} is not a member: nothing to do\n"));
+    gone
+}
 
-    // Transfer leadership, through a node that is neither the old nor the new leader.
-    let left: Vec<usize> = (1..=4).filter(|&id| id != gone).collect();
-    let is_another = |it: &Value| it["leader"].is_u64() && it["leader"] != gone as u64;
-    plan.wait_for(left[0], "another leader", is_another);
+/// Transfers leadership, through a node that is neither the old nor the new leader.
+fn transfer_leadership(plan: &ClusterLayout, left: &[usize]) {
     let leads = plan.wait_for_leader(left[0]);
     let mut others = left.iter().copied().filter(|&id| id != leads);
     let (to, at) = (others.next().unwrap(), others.next().unwrap());
@@ -232,16 +157,6 @@ fn membership_and_leader_changes_under_load_lose_no_write() {
         format!("node {to} leads\n"),
         "already"
     );
-
-    let acknowledged = trickle.finish();
-    for &id in &left {
-        let (status, row) =
-            try_request(&plan.http_address(id), "GET /player_rankings?player=trickle", "").unwrap();
-        assert_eq!(status, 200, "{row}");
-        assert!(row.contains(&format!(r#""score":{acknowledged},"#)), "{acknowledged}: {row}");
-    }
-    assert_cluster_healthy(&plan, &left);
-    assert_invalid_commands_fail(&plan, &left);
 }
 
 /// `status` and `members list` show three healthy voters with the same state.
@@ -380,12 +295,4 @@ fn node_replacement_prints_next_command_at_each_step() {
     let removed = run_cli_ok("members remove 3", &plan.http_address(1));
     assert!(removed.contains(&add) && !removed.contains("stop"), "{removed}");
     assert_eq!(run_cli_ok(&add, &plan.http_address(1)), "node 3 is a voter now\n");
-}
-
-/// A cluster of one node, and its HTTP address.
-pub(crate) fn start_single_node(directory: &Path) -> (ChildProcess, String) {
-    let mut running = ChildProcess::start(crate::running::node_command(directory));
-    let address = running.http_address();
-    wait_until_ready(&address);
-    (running, address)
 }

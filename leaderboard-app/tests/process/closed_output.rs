@@ -6,7 +6,7 @@ use std::net::{SocketAddr, TcpStream};
 use std::process::{Command, Stdio};
 use std::time::Instant;
 
-use crate::admin::free_addresses;
+use crate::cluster::free_addresses;
 use crate::running::{
     ChildProcess, TEST_TIMEOUT, leaderboard, node_command, request, wait_until_ready,
 };

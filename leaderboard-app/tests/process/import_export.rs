@@ -3,8 +3,10 @@
 use std::fs;
 use std::time::{Duration, Instant};
 
-use crate::admin::{run_cli, run_cli_ok, start_single_node};
-use crate::running::{ChildProcess, TEST_TIMEOUT, leaderboard, run, wait_until_ready};
+use crate::running::{
+    ChildProcess, TEST_TIMEOUT, leaderboard, run, run_cli, run_cli_ok, start_single_node,
+    wait_until_ready,
+};
 
 #[test]
 fn board_export_and_import_round_trip() {

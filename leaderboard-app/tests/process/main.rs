@@ -4,6 +4,7 @@
 
 mod admin;
 mod closed_output;
+mod cluster;
 mod data_dir;
 mod embedded;
 mod import_export;

@@ -1,6 +1,6 @@
 //! The command as a child process, and a minimal HTTP client.
 
-use std::io::{BufRead as _, BufReader, Read, Write as _};
+use std::io::{self, BufRead as _, BufReader, Read, Write as _};
 use std::net::TcpStream;
 use std::path::Path;
 use std::process::{Child, Command, Output, Stdio};
@@ -45,7 +45,7 @@ impl ChildProcess {
     /// A child process whose log this does not read.
     pub(crate) fn start_without_log(mut command: Command) -> Self {
         let child = command.spawn().unwrap();
-        Self { child, stderr: BufReader::new(Box::new(std::io::empty())) }
+        Self { child, stderr: BufReader::new(Box::new(io::empty())) }
     }
 
     /// Reads the log up to a line with this text, and returns that line. Fails if the child ends
@@ -101,15 +101,27 @@ impl Drop for ChildProcess {
     }
 }
 
+/// Sends one request on its own connection, with `more` header lines. Returns the whole answer.
+fn exchange(address: &str, head: &str, more: &str) -> io::Result<String> {
+    let mut stream = TcpStream::connect(address)?;
+    stream.set_read_timeout(Some(TEST_TIMEOUT))?;
+    let fixed = "host: a\r\nconnection: close\r\ncontent-length: 0\r\n";
+    write!(stream, "{head} HTTP/1.1\r\n{fixed}{more}\r\n")?;
+    let mut answer = String::new();
+    stream.read_to_string(&mut answer)?;
+    Ok(answer)
+}
+
 /// Sends one request, and returns the whole answer.
 pub(crate) fn request(address: &str, head: &str) -> String {
-    let mut stream = TcpStream::connect(address).unwrap();
-    stream.set_read_timeout(Some(TEST_TIMEOUT)).unwrap();
-    write!(stream, "{head} HTTP/1.1\r\nhost: a\r\nconnection: close\r\ncontent-length: 0\r\n\r\n")
-        .unwrap();
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).unwrap();
-    answer
+    exchange(address, head, "").unwrap()
+}
+
+/// Sends one request. Returns the status and body if the answer is complete.
+pub(crate) fn try_request(address: &str, head: &str, more: &str) -> Option<(u16, String)> {
+    let answer = exchange(address, head, more).ok()?;
+    let (head, body) = answer.split_once("\r\n\r\n")?;
+    Some((head.split(' ').nth(1)?.parse().ok()?, body.to_owned()))
 }
 
 pub(crate) fn wait_until_ready(address: &str) {
@@ -124,4 +136,29 @@ pub(crate) fn wait_until_ready(address: &str) {
 pub(crate) fn run(mut command: Command) -> (Option<i32>, String) {
     let Output { status, stderr, .. } = command.output().unwrap();
     (status.code(), String::from_utf8(stderr).unwrap())
+}
+
+/// Runs an operator's command. Returns its exit code, standard output and standard error.
+pub(crate) fn run_cli(words: &str, endpoints: &[String]) -> (Option<i32>, String, String) {
+    let words: Vec<&str> = words.split(' ').collect();
+    let mut command = leaderboard(&words);
+    command.args(["--endpoints", &endpoints.join(",")]);
+    let output = command.output().unwrap();
+    let text = |bytes| String::from_utf8(bytes).unwrap();
+    (output.status.code(), text(output.stdout), text(output.stderr))
+}
+
+/// Runs a command that must succeed. Returns its output.
+pub(crate) fn run_cli_ok(words: &str, at: &str) -> String {
+    let (code, stdout, stderr) = run_cli(words, &[at.to_owned()]);
+    assert_eq!(code, Some(0), "{words}: {stdout}{stderr}");
+    stdout
+}
+
+/// A cluster of one node, and its HTTP address.
+pub(crate) fn start_single_node(directory: &Path) -> (ChildProcess, String) {
+    let mut running = ChildProcess::start(node_command(directory));
+    let address = running.http_address();
+    wait_until_ready(&address);
+    (running, address)
 }

@@ -6,8 +6,10 @@ use std::path::Path;
 
 use serde_json::Value;
 
-use crate::admin::{run_cli, run_cli_ok, start_single_node};
-use crate::running::{ChildProcess, leaderboard, node_command, wait_until_ready};
+use crate::running::{
+    ChildProcess, leaderboard, node_command, run_cli, run_cli_ok, start_single_node,
+    wait_until_ready,
+};
 
 #[test]
 fn submitted_scores_appear_in_top_and_rank() {

@@ -1,6 +1,6 @@
 //! `leaderboard node` without options is a cluster of one, and can grow.
 
-use crate::admin::free_addresses;
+use crate::cluster::free_addresses;
 use crate::running::{ChildProcess, leaderboard, request, run, wait_until_ready};
 
 #[test]

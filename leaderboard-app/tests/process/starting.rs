@@ -8,7 +8,7 @@ use std::time::Instant;
 use leaderboard_app::node::{Node, NodeSettings};
 use raft_grpc::{NodeConfig, NodeId};
 
-use crate::admin::free_addresses;
+use crate::cluster::free_addresses;
 use crate::running::{TEST_TIMEOUT, leaderboard, request, run, wait_until_ready};
 
 #[test]

@@ -7,7 +7,7 @@ use std::time::Instant;
 
 use serde_json::Value;
 
-use crate::admin::ClusterLayout;
+use crate::cluster::ClusterLayout;
 use crate::running::{ChildProcess, TEST_TIMEOUT, leaderboard, node_command, request, run};
 
 /// Runs a command that must succeed. Returns its output.

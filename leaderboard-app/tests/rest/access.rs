@@ -7,7 +7,8 @@ use leaderboard_app::protection::Access;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
-use crate::client::{Server, TEST_TIMEOUT, TestResponse};
+use crate::client::{Server, TEST_TIMEOUT};
+use crate::response::TestResponse;
 
 /// The hashes of the keys `look`, `play` and `run`, from `printf look | sha256sum`.
 const KEYS: [&str; 3] = [

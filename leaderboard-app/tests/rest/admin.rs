@@ -6,14 +6,7 @@ use std::process::Command;
 use http::StatusCode;
 use serde_json::{Value, json};
 
-use crate::client::{Client, Server, TestResponse};
-
-fn assert_problem(answer: &TestResponse, status: u16, code: &str, outcome: &str, retry: &str) {
-    let problem = answer.json();
-    let (outcome, retry) = (json!(outcome), json!(retry));
-    assert_eq!((answer.status.as_u16(), &problem["code"]), (status, &json!(code)), "{problem}");
-    assert_eq!((&problem["outcome"], &problem["retry"]), (&outcome, &retry), "{problem}");
-}
+use crate::client::{Client, Server};
 
 async fn member_kinds(client: Client) -> Vec<(u64, String)> {
     let cluster = client.get("/v1/cluster").await.json();
@@ -41,11 +34,11 @@ async fn invalid_admin_requests_are_rejected_without_effect() {
         (r#"{"id":4,"raft":"a:1","http":"ftp://a:1"}"#, 422, "invalid_address"),
     ] {
         let answer = client.post_json("/v1/cluster/members", body).await;
-        assert_problem(&answer, status, code, "not_applied", "never");
+        answer.assert_problem(status, code, "not_applied", "never");
     }
     let form = [("content-type", "application/x-www-form-urlencoded")];
     let answer = client.send("POST", "/v1/cluster/members", &form, "id=4&raft=a:1").await;
-    assert_problem(&answer, 415, "unsupported_media_type", "not_applied", "never");
+    answer.assert_problem(415, "unsupported_media_type", "not_applied", "never");
     for (method, target, status, code) in [
         ("POST", "/v1/cluster/members/4", 404, "unknown_path"),
         ("POST", "/v1/cluster/members/4:demote", 404, "unknown_path"),
@@ -61,7 +54,7 @@ async fn invalid_admin_requests_are_rejected_without_effect() {
         ("DELETE", "/v1/cluster/members/1", 409, "last_voter"),
     ] {
         let answer = client.send(method, target, &[], "").await;
-        assert_problem(&answer, status, code, "not_applied", "never");
+        answer.assert_problem(status, code, "not_applied", "never");
     }
     assert_eq!(member_kinds(client).await, [(1, "voter".to_owned())]);
     server.stop().await;
@@ -79,7 +72,7 @@ async fn cross_origin_admin_request_is_rejected() {
         let answer = client.send("DELETE", "/v1/cluster/members/9", &headers, "").await;
         assert_eq!(answer.status.as_u16(), status, "{origin}: {answer:?}");
         if status == 403 {
-            assert_problem(&answer, 403, "cross_origin", "not_applied", "never");
+            answer.assert_problem(403, "cross_origin", "not_applied", "never");
         }
     }
     // Behind a balancer, `X-Forwarded-Host` names the host of the page. Without keys only local
@@ -117,10 +110,10 @@ async fn learner_add_and_remove_are_idempotent() {
     let soon = [("request-timeout", "200ms"), ("content-type", "application/json")];
     let promote = "/v1/cluster/members/4:promote";
     let answer = client.send("POST", promote, &soon[..1], "").await;
-    assert_problem(&answer, 409, "not_caught_up", "not_applied", "safe");
+    answer.assert_problem(409, "not_caught_up", "not_applied", "safe");
     let vote = add.replace("true", "false");
     let answer = client.send("POST", "/v1/cluster/members", &soon, vote).await;
-    assert_problem(&answer, 409, "not_caught_up", "unknown", "never");
+    answer.assert_problem(409, "not_caught_up", "unknown", "never");
     let detail = answer.json()["detail"].as_str().unwrap().to_owned();
     assert!(detail.starts_with("Node 4 is a member, but not a voter yet. n4 has not"), "{detail}");
     assert_eq!(member_kinds(client).await, [(1, "voter".to_owned()), (4, "learner".to_owned())]);
@@ -140,9 +133,9 @@ async fn sole_voter_rejects_transfer_and_takes_snapshot() {
     let index = client.vote("a", 1).await.raft_index();
     let transfer = "/v1/cluster/leader:transfer";
     let answer = client.send("POST", transfer, &[], "").await;
-    assert_problem(&answer, 409, "no_successor", "not_applied", "safe");
+    answer.assert_problem(409, "no_successor", "not_applied", "safe");
     let answer = client.post_json(transfer, r#"{"to":9}"#).await;
-    assert_problem(&answer, 409, "not_a_voter", "not_applied", "never");
+    answer.assert_problem(409, "not_a_voter", "not_applied", "never");
     let answer = client.post_json(transfer, r#"{"to":1}"#).await;
     assert_eq!(answer.json(), json!({ "leader": 1 }), "it leads already");
 

@@ -145,7 +145,7 @@ const OTHERS: &[(&str, &str, u16, &str)] = &[
     ("POST", "/", 405, "method_not_allowed"),
 ];
 
-fn assert_problem(what: &str, answer: &crate::client::TestResponse, status: u16, code: &str) {
+fn assert_problem(what: &str, answer: &crate::response::TestResponse, status: u16, code: &str) {
     assert_eq!(answer.status.as_u16(), status, "{what}: {answer:?}");
     assert_eq!(answer.header("content-type"), Some("application/problem+json"), "{what}");
     assert_eq!(answer.header("raft-node"), Some("1"), "{what}");

@@ -3,7 +3,8 @@
 use http::StatusCode;
 use serde_json::{Value, json};
 
-use crate::client::{Client, Server, TestResponse, resolve_relative};
+use crate::client::{Client, Server, resolve_relative};
+use crate::response::TestResponse;
 
 const JSON: (&str, &str) = ("content-type", "application/json");
 

@@ -6,13 +6,14 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use http::{HeaderMap, Method, Request, StatusCode};
-use http_body_util::{BodyExt as _, Full};
+use http::{Method, Request, StatusCode};
+use http_body_util::Full;
 use hyper_util::rt::TokioIo;
 use leaderboard_app::node::{Node, NodeSettings};
 use raft_grpc::{NodeConfig, NodeId};
-use serde_json::Value;
 use tokio::net::TcpStream;
+
+use crate::response::TestResponse;
 
 /// How long a test waits before it fails.
 pub(crate) const TEST_TIMEOUT: Duration = Duration::from_secs(20);
@@ -65,23 +66,7 @@ pub(crate) fn settings(directory: &Path, members: u64) -> NodeSettings {
 #[derive(Clone, Copy)]
 pub(crate) struct Client(pub(crate) SocketAddr);
 
-/// An answer with its whole body.
-#[derive(Debug)]
-pub(crate) struct TestResponse {
-    pub(crate) status: StatusCode,
-    pub(crate) headers: HeaderMap,
-    pub(crate) body: Bytes,
-}
-
 impl TestResponse {
-    pub(crate) fn json(&self) -> Value {
-        serde_json::from_slice(&self.body).unwrap_or_else(|error| panic!("{error}: {self:?}"))
-    }
-
-    pub(crate) fn header(&self, name: &str) -> Option<&str> {
-        self.headers.get(name).map(|value| value.to_str().unwrap())
-    }
-
     /// The index that the answer reflects.
     pub(crate) fn raft_index(&self) -> u64 {
         self.header("raft-index").unwrap().parse().unwrap()
@@ -128,11 +113,10 @@ impl Client {
             request = request.header(*name, value);
         }
         let request = request.body(Full::new(body)).unwrap();
-        let (head, body) = sender.send_request(request).await.unwrap().into_parts();
-        let body = body.collect().await.unwrap().to_bytes();
+        let response = TestResponse::read(sender.send_request(request).await.unwrap()).await;
         drop(sender);
         let _ = connection.await.unwrap();
-        TestResponse { status: head.status, headers: head.headers, body }
+        response
     }
 
     pub(crate) async fn get(self, target: &str) -> TestResponse {

@@ -3,7 +3,8 @@
 use http::StatusCode;
 use leaderboard_app::node::Node;
 
-use crate::client::{Client, Server, TestResponse, resolve_relative, settings};
+use crate::client::{Client, Server, resolve_relative, settings};
+use crate::response::TestResponse;
 
 /// Paths that read a board.
 const READS: [&str; 2] = ["/top_n_scores", "/player_rankings"];

@@ -3,7 +3,8 @@
 use http::StatusCode;
 use serde_json::json;
 
-use crate::client::{Client, Server, TestResponse};
+use crate::client::{Client, Server};
+use crate::response::TestResponse;
 
 const CSV: (&str, &str) = ("content-type", "text/csv");
 

@@ -20,6 +20,8 @@ mod openapi;
 mod page;
 mod ranges;
 mod rankings;
+#[path = "../common/response.rs"]
+mod response;
 mod slow;
 #[path = "../common/slow.rs"]
 mod slow_clients;

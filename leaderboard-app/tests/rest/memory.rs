@@ -8,7 +8,8 @@ use leaderboard_app::node::{Node, NodeSettings};
 use raft_grpc::NodeId;
 use serde_json::{Value, json};
 
-use crate::client::{Client, Server, TEST_TIMEOUT, TestResponse, settings};
+use crate::client::{Client, Server, TEST_TIMEOUT, settings};
+use crate::response::TestResponse;
 
 const LIMIT: u64 = 2 << 20;
 

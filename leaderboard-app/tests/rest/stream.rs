@@ -273,7 +273,7 @@ async fn stream_resumes_through_balancer_after_node_stops() {
     let (front, serving) = balancer.serve(async { drop(stopped.await) });
     tokio::spawn(serving);
     let client = Client(front);
-    let index = |answer: crate::client::TestResponse| answer.json()["index"].as_u64().unwrap();
+    let index = |answer: crate::response::TestResponse| answer.json()["index"].as_u64().unwrap();
 
     let mut follower = subscribe(client, DEFAULT).await;
     follower.read_until_index(index(client.vote("a", 1).await)).await;

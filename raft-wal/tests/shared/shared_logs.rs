@@ -6,12 +6,12 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, mpsc};
 use std::time::Duration;
 
+use crate::support::hooks::{DiskHooks, HookedDisk};
 use crate::support::{LogModel, Random, command, config, configure, model_of};
 use raft_core::{GroupId, Write};
 use raft_wal::sim::{Fault, SimDisk};
 use raft_wal::{
-    Completion, Disk, DiskFile, JOURNAL_HALF_BYTES_MIN, Log, OpenError, Opened, SharedDisk,
-    SpareJob, Wal,
+    Completion, Disk, JOURNAL_HALF_BYTES_MIN, Log, OpenError, Opened, SharedDisk, SpareJob, Wal,
 };
 
 const GROUPS: [u64; 2] = [0, 5];
@@ -155,59 +155,18 @@ fn error_at_any_operation_keeps_acks_of_all_groups() {
 
 /// A disk with slow syncs, so that sharing them does not depend on the speed of the machine. It
 /// looks for space only during a sync, and finds none while it is full.
-struct SlowSyncDisk(SimDisk, Arc<AtomicBool>);
-
-struct SlowFile(Box<dyn DiskFile>, Arc<AtomicBool>);
-
-impl Disk for SlowSyncDisk {
-    fn list(&self) -> io::Result<Vec<String>> {
-        self.0.list()
-    }
-
-    fn create(&self, name: &str) -> io::Result<Box<dyn DiskFile>> {
-        Ok(Box::new(SlowFile(self.0.create(name)?, Arc::clone(&self.1))))
-    }
-
-    fn open(&self, name: &str) -> io::Result<Box<dyn DiskFile>> {
-        Ok(Box::new(SlowFile(self.0.open(name)?, Arc::clone(&self.1))))
-    }
-
-    fn rename(&self, from: &str, to: &str) -> io::Result<()> {
-        self.0.rename(from, to)
-    }
-
-    fn remove(&self, name: &str) -> io::Result<()> {
-        self.0.remove(name)
-    }
-
-    fn sync_directory(&self) -> io::Result<()> {
-        self.0.sync_directory()
-    }
-
-    fn random(&self) -> io::Result<u64> {
-        self.0.random()
-    }
+#[derive(Default)]
+struct SlowSync {
+    is_full: AtomicBool,
 }
 
-impl DiskFile for SlowFile {
-    fn bytes(&self) -> io::Result<u64> {
-        self.0.bytes()
-    }
-
-    fn read_at(&self, into: &mut [u8], offset: u64) -> io::Result<usize> {
-        self.0.read_at(into, offset)
-    }
-
-    fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<usize> {
-        self.0.write_at(bytes, offset)
-    }
-
+impl DiskHooks for SlowSync {
     fn sync(&self) -> io::Result<()> {
         std::thread::sleep(Duration::from_millis(4));
-        if self.1.load(Ordering::SeqCst) {
+        if self.is_full.load(Ordering::SeqCst) {
             return Err(io::ErrorKind::StorageFull.into());
         }
-        self.0.sync()
+        Ok(())
     }
 }
 
@@ -216,8 +175,8 @@ impl DiskFile for SlowFile {
 fn concurrent_logs_share_syncs() {
     const BATCHES: u64 = 50;
     let disk = SimDisk::new(1);
-    let slow = SlowSyncDisk(disk.for_this_life(), Arc::default());
-    let shared = SharedDisk::on(Arc::new(slow), 1 << 20).unwrap();
+    let slow = HookedDisk::wrap(&disk, Arc::new(SlowSync::default()));
+    let shared = SharedDisk::on(slow, 1 << 20).unwrap();
     let config = || configure(config(), |it| it.mark_after = Duration::from_secs(3600));
     let before = shared.stats();
     std::thread::scope(|scope| {
@@ -245,47 +204,22 @@ fn concurrent_logs_share_syncs() {
 
 /// A disk that reports a failed directory sync only to the first caller, as Linux does, and as late
 /// as possible: when the others are done, or wait for it.
-struct ReportErrorOnceDisk {
-    disk: SimDisk,
+struct ReportErrorOnce {
     fails: AtomicBool,
     asked: AtomicU64,
     others_done: Mutex<mpsc::Receiver<()>>,
 }
 
-impl Disk for ReportErrorOnceDisk {
-    fn list(&self) -> io::Result<Vec<String>> {
-        self.disk.list()
-    }
-
-    fn create(&self, name: &str) -> io::Result<Box<dyn DiskFile>> {
-        self.disk.create(name)
-    }
-
-    fn open(&self, name: &str) -> io::Result<Box<dyn DiskFile>> {
-        self.disk.open(name)
-    }
-
-    fn rename(&self, from: &str, to: &str) -> io::Result<()> {
-        self.disk.rename(from, to)
-    }
-
-    fn remove(&self, name: &str) -> io::Result<()> {
-        self.disk.remove(name)
-    }
-
-    fn sync_directory(&self) -> io::Result<()> {
+impl DiskHooks for ReportErrorOnce {
+    fn sync_directory(&self) -> Option<io::Result<()>> {
         if !self.fails.load(Ordering::SeqCst) {
-            return self.disk.sync_directory();
+            return None;
         }
         if self.asked.fetch_add(1, Ordering::SeqCst) > 0 {
-            return Ok(()); // Reports success although nothing is durable.
+            return Some(Ok(())); // Reports success although nothing is durable.
         }
         let _ = self.others_done.lock().unwrap().recv_timeout(Duration::from_millis(300));
-        Err(io::Error::other("lost"))
-    }
-
-    fn random(&self) -> io::Result<u64> {
-        self.disk.random()
+        Some(Err(io::Error::other("lost")))
     }
 }
 
@@ -293,19 +227,18 @@ impl Disk for ReportErrorOnceDisk {
 #[test]
 fn directory_sync_failure_reaches_all_syncing_groups() {
     let (done, others_done) = mpsc::channel();
-    let disk = Arc::new(ReportErrorOnceDisk {
-        disk: SimDisk::new(1),
+    let hooks = Arc::new(ReportErrorOnce {
         fails: AtomicBool::new(false),
         asked: AtomicU64::new(0),
         others_done: Mutex::new(others_done),
     });
-    let on = Arc::clone(&disk) as Arc<dyn Disk>;
-    let shared = SharedDisk::on(on, JOURNAL_HALF_BYTES_MIN).unwrap();
+    let disk = HookedDisk::wrap(&SimDisk::new(1), Arc::clone(&hooks));
+    let shared = SharedDisk::on(disk, JOURNAL_HALF_BYTES_MIN).unwrap();
     let [one, other] = [1, 2].map(|group| shared.group(GroupId(group)).unwrap());
-    disk.fails.store(true, Ordering::SeqCst);
+    hooks.fails.store(true, Ordering::SeqCst);
     std::thread::scope(|scope| {
         let first = scope.spawn(move || one.sync_directory());
-        while disk.asked.load(Ordering::SeqCst) == 0 {
+        while hooks.asked.load(Ordering::SeqCst) == 0 {
             std::thread::yield_now();
         }
         let second = other.sync_directory();
@@ -349,16 +282,16 @@ fn failed_group_open_does_not_affect_others() {
 /// The log behaves as on its own disk: it abandons the file that it prepares, and continues.
 #[test]
 fn no_space_at_sync_of_new_file_fails_no_group() {
-    let is_full = Arc::new(AtomicBool::new(false));
-    let disk = SlowSyncDisk(SimDisk::new(1), Arc::clone(&is_full));
-    let shared = SharedDisk::on(Arc::new(disk), JOURNAL_HALF_BYTES_MIN).unwrap();
+    let hooks = Arc::new(SlowSync::default());
+    let disk = HookedDisk::wrap(&SimDisk::new(1), Arc::clone(&hooks));
+    let shared = SharedDisk::on(disk, JOURNAL_HALF_BYTES_MIN).unwrap();
     let mut log = Log::open(shared.group(GroupId(1)).unwrap(), &config()).unwrap().log;
     let other = shared.group(GroupId(2)).unwrap();
     let file = other.create("file").unwrap();
     file.write_at(&[1; 512], 0).unwrap();
-    is_full.store(true, Ordering::SeqCst);
+    hooks.is_full.store(true, Ordering::SeqCst);
     assert_eq!(file.sync().unwrap_err().kind(), io::ErrorKind::StorageFull);
-    is_full.store(false, Ordering::SeqCst);
+    hooks.is_full.store(false, Ordering::SeqCst);
     log.append(&[LogModel::default().random_write(&mut Random(1))]).unwrap();
     log.sync().unwrap();
     other.remove("file").unwrap();

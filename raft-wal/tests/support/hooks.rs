@@ -25,21 +25,31 @@ pub(crate) trait DiskHooks: Send + Sync + 'static {
 
     /// Called when a file just got this name, before the directory is synced.
     fn renamed(&self, _to: &str) {}
+
+    /// Called before a file is synced. An error prevents the sync.
+    fn sync(&self) -> io::Result<()> {
+        Ok(())
+    }
+
+    /// Replaces a sync of the directory, and returns its result.
+    fn sync_directory(&self) -> Option<io::Result<()>> {
+        None
+    }
 }
 
 /// The disk in a process that the next crash or restart ends.
 pub(crate) struct HookedDisk<M> {
     disk: SimDisk,
-    meddler: Arc<M>,
+    hooks: Arc<M>,
 }
 
 impl<M: DiskHooks> HookedDisk<M> {
-    pub(crate) fn wrap(disk: &SimDisk, meddler: Arc<M>) -> Arc<dyn Disk> {
-        Arc::new(Self { disk: disk.for_this_life(), meddler })
+    pub(crate) fn wrap(disk: &SimDisk, hooks: Arc<M>) -> Arc<dyn Disk> {
+        Arc::new(Self { disk: disk.for_this_life(), hooks })
     }
 
     fn wrap_file(&self, file: Box<dyn DiskFile>) -> Box<dyn DiskFile> {
-        Box::new(HookedFile { file, meddler: Arc::clone(&self.meddler) })
+        Box::new(HookedFile { file, hooks: Arc::clone(&self.hooks) })
     }
 }
 
@@ -49,7 +59,7 @@ impl<M: DiskHooks> Disk for HookedDisk<M> {
     }
 
     fn create(&self, name: &str) -> io::Result<Box<dyn DiskFile>> {
-        self.meddler.create()?;
+        self.hooks.create()?;
         Ok(self.wrap_file(self.disk.create(name)?))
     }
 
@@ -59,7 +69,7 @@ impl<M: DiskHooks> Disk for HookedDisk<M> {
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
         self.disk.rename(from, to)?;
-        self.meddler.renamed(to);
+        self.hooks.renamed(to);
         Ok(())
     }
 
@@ -68,7 +78,7 @@ impl<M: DiskHooks> Disk for HookedDisk<M> {
     }
 
     fn sync_directory(&self) -> io::Result<()> {
-        self.disk.sync_directory()
+        self.hooks.sync_directory().unwrap_or_else(|| self.disk.sync_directory())
     }
 
     fn random(&self) -> io::Result<u64> {
@@ -78,7 +88,7 @@ impl<M: DiskHooks> Disk for HookedDisk<M> {
 
 struct HookedFile<M> {
     file: Box<dyn DiskFile>,
-    meddler: Arc<M>,
+    hooks: Arc<M>,
 }
 
 impl<M: DiskHooks> DiskFile for HookedFile<M> {
@@ -87,14 +97,15 @@ impl<M: DiskHooks> DiskFile for HookedFile<M> {
     }
 
     fn read_at(&self, into: &mut [u8], offset: u64) -> io::Result<usize> {
-        self.meddler.read().map_or_else(|| self.file.read_at(into, offset), Ok)
+        self.hooks.read().map_or_else(|| self.file.read_at(into, offset), Ok)
     }
 
     fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<usize> {
-        self.meddler.write().map_or_else(|| self.file.write_at(bytes, offset), Ok)
+        self.hooks.write().map_or_else(|| self.file.write_at(bytes, offset), Ok)
     }
 
     fn sync(&self) -> io::Result<()> {
+        self.hooks.sync()?;
         self.file.sync()
     }
 }
