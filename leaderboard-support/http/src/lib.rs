@@ -7,7 +7,7 @@
 //! | [`protection`] | access control: TLS, API keys, rate limits, CORS |
 //! | [`mux`] | one connection that multiplexes the balancer's requests to a node |
 //! | [`address`], [`connector`], [`pool`], [`socket`] | connections to a node |
-//! | [`byte_size`], [`duration`], [`integer`], [`threads`] | values of options and parameters |
+//! | [`byte_size`], [`duration`], [`hex`], [`integer`], [`threads`] | values of options and parameters |
 //! | [`recorder`], [`build_info`] | metrics, and the version that they name |
 //!
 //! `leaderboard-app` re-exports the stable API. The rest is public for the leaderboard's crates alone.
@@ -22,6 +22,7 @@ pub mod connection;
 pub mod connector;
 pub mod duration;
 pub mod headers;
+pub mod hex;
 pub mod integer;
 pub mod keyed_hash;
 pub mod mux;

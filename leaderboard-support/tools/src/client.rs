@@ -72,6 +72,13 @@ impl Client {
         Self { http, connector, endpoints, timeout, guessing, key }
     }
 
+    /// The launcher's client: each request names its address and its time limit, and connections
+    /// are kept. The key is sent as it was given, for the nodes to judge.
+    pub(crate) fn for_launcher(key: Option<&str>) -> Self {
+        let key = key.and_then(|key| format!("Bearer {key}").parse().ok()).map(ApiKey);
+        Self::new(Vec::new(), Duration::ZERO, false, key, None).with_pool_size(usize::MAX)
+    }
+
     /// The same client, but it keeps up to `count` connections to each address.
     pub(crate) fn with_pool_size(&self, count: usize) -> Self {
         Self { http: build_pool(&self.connector, count), ..self.clone() }

@@ -6,6 +6,7 @@
 
 use http::header::LINK;
 use http::{HeaderName, HeaderValue};
+use leaderboard_app_http::hex;
 use leaderboard_app_state::ranking::standings::{Place, Row, Scores};
 use leaderboard_app_state::types::{BoardId, Score};
 use raft_grpc::LogIndex;
@@ -73,7 +74,7 @@ pub(crate) fn encode(board: &BoardId, cursor: Cursor) -> String {
     }
     let check = checksum(board, &bytes);
     bytes.extend_from_slice(&check);
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+    hex::encode(&bytes)
 }
 
 /// Decodes a cursor; `None` for anything else, including cursors of other boards.

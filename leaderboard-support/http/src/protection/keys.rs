@@ -12,6 +12,8 @@ use followed_files::{Content, FileError};
 use http::HeaderValue;
 use ring::digest::{SHA256, digest};
 
+use crate::hex;
+
 /// Maximum number of keys, because each request is compared with all of them.
 const KEYS_MAX: usize = 1000;
 
@@ -118,7 +120,7 @@ impl Key {
 
 /// The line of the file for this key.
 pub(super) fn format_key_line(name: &str, scope: Scope, secret: &str) -> String {
-    format!("{name} {scope} {HASH_PREFIX}{}", hex(&hash_secret(secret.as_bytes())))
+    format!("{name} {scope} {HASH_PREFIX}{}", hex::encode(&hash_secret(secret.as_bytes())))
 }
 
 /// Checks a key's name, which must be fit for a file and for a log.
@@ -137,10 +139,6 @@ fn hash_secret(secret: &[u8]) -> Hash {
 fn constant_time_eq(one: &Hash, other: &Hash) -> bool {
     let difference = one.iter().zip(other).fold(0, |all, (a, b)| black_box(all | (a ^ b)));
     difference == 0
-}
-
-pub(super) fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 fn parse_hex_hash(text: &str) -> Option<Hash> {

@@ -2,7 +2,8 @@
 
 use clap::{Args, Subcommand};
 
-use super::keys::{Scope, format_key_line, hex, validate_name};
+use super::keys::{Scope, format_key_line, validate_name};
+use crate::hex;
 
 /// Options of `leaderboard key`.
 #[derive(Clone, Debug, Args)]
@@ -41,7 +42,7 @@ pub fn run(args: &KeyArgs) -> Result<(String, String), String> {
     let KeyCommand::New { name, scope } = &args.what;
     let mut bits = [0; 32];
     getrandom::fill(&mut bits).map_err(|why| format!("the system has no random bits: {why}"))?;
-    let secret = format!("{PREFIX}{}", hex(&bits));
+    let secret = format!("{PREFIX}{}", hex::encode(&bits));
     let line = format_key_line(name, *scope, &secret);
     Ok((format!("The key, which is shown only this once:\n{secret}\n"), format!("{line}\n")))
 }

@@ -117,8 +117,10 @@ mod tests {
             let refusal = Refusal {
                 status: StatusCode::CONFLICT,
                 code: code.to_owned(),
+                title: String::new(),
                 detail: "The detail.".to_owned(),
                 may_try_again: false,
+                is_final: false,
                 unknown,
             };
             RequestError::Refused(refusal).into_failure(true).message

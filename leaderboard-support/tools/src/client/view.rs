@@ -139,9 +139,12 @@ impl MemberView {
 pub(crate) struct Refusal {
     pub(crate) status: StatusCode,
     pub(crate) code: String,
+    pub(crate) title: String,
     pub(crate) detail: String,
     /// Nothing was done, and the same request may succeed later.
     pub(crate) may_try_again: bool,
+    /// The same request must not be sent again.
+    pub(crate) is_final: bool,
     /// The request may have been carried out.
     pub(crate) unknown: bool,
 }
@@ -162,8 +165,10 @@ impl Refusal {
         Self {
             status,
             code: text("code").map(sanitize).unwrap_or_default(),
+            title: text("title").map(sanitize).unwrap_or_default(),
             detail,
             may_try_again: !unknown && text("retry") == Some("safe"),
+            is_final: text("retry") == Some("never"),
             unknown,
         }
     }

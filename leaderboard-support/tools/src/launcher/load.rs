@@ -6,12 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use http::header::{AUTHORIZATION, CONTENT_TYPE};
-use http::{Method, Request, StatusCode};
-use http_body_util::{BodyExt as _, Full, Limited};
-use hyper_util::client::legacy::Client;
-use hyper_util::client::legacy::connect::HttpConnector;
-use hyper_util::rt::TokioExecutor;
+use http::{Method, StatusCode};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tokio::sync::watch;
@@ -22,6 +17,8 @@ mod tally;
 
 use tally::Tally;
 
+use crate::client::request_error::RequestError;
+use crate::client::{Client, parse_response};
 use crate::scores::submit::new_idempotency_key;
 
 const BOARD: &str = "/v1/boards/load";
@@ -38,15 +35,11 @@ const WAITING_MAX: usize = 200;
 /// How often the board is read.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
-/// The time limit of the balancer, and how much longer the client waits for its answer.
+/// The time limit of the balancer.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
-const GRACE: Duration = Duration::from_secs(1);
 
 /// The pause between two attempts with the same key.
 const PAUSE: Duration = Duration::from_millis(50);
-
-/// The maximum size of an answer in bytes.
-const ANSWER_BYTES_MAX: usize = 1 << 20;
 
 /// The counts that the page shows.
 #[derive(Debug, Serialize)]
@@ -76,15 +69,10 @@ pub(crate) struct LoadGenerator {
 
 impl LoadGenerator {
     /// Creates the load generator, which is off. Must run inside a runtime.
-    pub(crate) fn new(balancer: SocketAddr, api_key: Option<&str>) -> Self {
-        Self::spawn(balancer, api_key.map(|key| format!("Bearer {key}")))
-    }
-
-    fn spawn(balancer: SocketAddr, authorization: Option<String>) -> Self {
+    pub(crate) fn new(balancer: SocketAddr, client: Client) -> Self {
         let work = Arc::new(Workload {
-            http: Client::builder(TokioExecutor::new()).build_http(),
+            client,
             balancer,
-            authorization,
             is_on: watch::Sender::new(false),
             tally: Mutex::new(Tally::new(PLAYERS, Instant::now())),
             problem: Mutex::default(),
@@ -104,7 +92,7 @@ impl LoadGenerator {
             return;
         }
         if self.work.problem().is_some() {
-            *self = Self::spawn(self.work.balancer, self.work.authorization.clone());
+            *self = Self::new(self.work.balancer, self.work.client.clone());
         }
         let now = Instant::now();
         if is_on {
@@ -116,14 +104,14 @@ impl LoadGenerator {
     }
 
     /// Turns it off and waits until each score was looked up, within the time limit.
-    pub(crate) async fn finish(&mut self, patience: Duration) {
+    pub(crate) async fn finish(&mut self, limit: Duration) {
         self.set_enabled(false);
         let looked_up = async {
             while !self.work.tally().are_acks_verified() {
                 sleep(PAUSE).await;
             }
         };
-        let _ = timeout(patience, looked_up).await;
+        let _ = timeout(limit, looked_up).await;
     }
 
     pub(crate) fn stats(&self) -> LoadStats {
@@ -145,20 +133,11 @@ impl LoadGenerator {
 
 #[derive(Debug)]
 struct Workload {
-    http: Client<HttpConnector, Full<Bytes>>,
+    client: Client,
     balancer: SocketAddr,
-    authorization: Option<String>,
     is_on: watch::Sender<bool>,
     tally: Mutex<Tally>,
     problem: Mutex<Option<String>>,
-}
-
-/// The relevant fields of a refusal.
-#[derive(Debug, Default, Deserialize)]
-#[serde(default)]
-struct ProblemDocument {
-    title: String,
-    retry: String,
 }
 
 /// The relevant fields of the board.
@@ -219,10 +198,12 @@ async fn verify_scores(work: &Workload) {
         let before = work.tally().baseline();
         let answer = work.request(&Method::POST, "/players:batchGet", &question, None).await;
         let board = match answer {
-            Some((StatusCode::OK, body)) => serde_json::from_slice::<Board>(&body).ok(),
+            Ok(body) => parse_response::<Board>(&body).ok(),
             // The board existed before, so all its scores are lost.
-            Some((StatusCode::NOT_FOUND, _)) => Some(Board { players: Vec::new() }),
-            _ => None,
+            Err(RequestError::Refused(refusal)) if refusal.status == StatusCode::NOT_FOUND => {
+                Some(Board { players: Vec::new() })
+            }
+            Err(_) => None,
         };
         if let Some(board) = board {
             let mut scores = vec![0; PLAYERS];
@@ -265,49 +246,29 @@ impl Workload {
         let key = new_idempotency_key();
         loop {
             match self.request(&method, path, body, Some(&key)).await {
-                Some((status, _)) if status.is_success() => return true,
-                Some((_, body)) => {
-                    let refusal: ProblemDocument =
-                        serde_json::from_slice(&body).unwrap_or_default();
-                    if refusal.retry == "never" {
-                        *self.problem() = Some(refusal.title);
-                        self.tally().pause(Instant::now());
-                        self.is_on.send_replace(false);
-                        return false;
-                    }
+                Ok(_) => return true,
+                Err(RequestError::Refused(refusal)) if refusal.is_final => {
+                    *self.problem() = Some(refusal.title);
+                    self.tally().pause(Instant::now());
+                    self.is_on.send_replace(false);
+                    return false;
                 }
-                None => {}
+                Err(_) => {}
             }
             sleep(PAUSE).await;
         }
     }
 
-    /// Sends a request; `None` if there is no answer.
+    /// Sends a request about the board.
     async fn request(
         &self,
         method: &Method,
         path: &str,
         body: &Value,
         key: Option<&str>,
-    ) -> Option<(StatusCode, Bytes)> {
-        let mut request = Request::builder()
-            .method(method)
-            .uri(format!("http://{}{BOARD}{path}", self.balancer))
-            .header(CONTENT_TYPE, "application/json")
-            .header("Request-Timeout", format!("{}ms", REQUEST_TIMEOUT.as_millis()));
-        if let Some(key) = key {
-            request = request.header("Idempotency-Key", key);
-        }
-        if let Some(authorization) = &self.authorization {
-            request = request.header(AUTHORIZATION, authorization);
-        }
-        let request = request.body(Full::from(body.to_string())).ok()?;
-        let asking = async {
-            let answer = self.http.request(request).await.ok()?;
-            let status = answer.status();
-            let body = Limited::new(answer.into_body(), ANSWER_BYTES_MAX).collect().await.ok()?;
-            Some((status, body.to_bytes()))
-        };
-        timeout(REQUEST_TIMEOUT + GRACE, asking).await.ok()?
+    ) -> Result<Bytes, RequestError> {
+        let (balancer, path) = (self.balancer.to_string(), format!("{BOARD}{path}"));
+        let body = Some(body.to_string().into());
+        self.client.request_raw(&balancer, method, &path, body, key, REQUEST_TIMEOUT).await
     }
 }

@@ -4,23 +4,17 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
-use http::Request;
-use http::header::AUTHORIZATION;
-use http_body_util::{BodyExt, Full, Limited};
-use hyper_util::client::legacy::Client;
-use hyper_util::client::legacy::connect::HttpConnector;
-use hyper_util::rt::TokioExecutor;
+use http::Method;
 use serde::Deserialize;
+use tokio::time::timeout;
+
+use crate::client::{Client, parse_response};
 
 /// The time limit for the status of a node.
 const ANSWER_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// How long a node may find no leader while there is one; after a start it needs a moment.
 const LEFT_OUT_AFTER: Duration = Duration::from_secs(5);
-
-/// The maximum size of a node's status in bytes.
-const ANSWER_BYTES_MAX: usize = 256 << 10;
 
 /// The relevant fields of `GET /v1/cluster`.
 #[derive(Clone, Debug, Deserialize, PartialEq, Eq)]
@@ -38,34 +32,13 @@ impl NodeView {
     }
 }
 
-/// Requests the status of nodes.
-#[derive(Clone, Debug)]
-pub(crate) struct StatusClient {
-    http: Client<HttpConnector, Full<Bytes>>,
-    /// The value of `Authorization`, if the nodes require a key.
-    authorization: Option<String>,
-}
-
-impl StatusClient {
-    pub(crate) fn new(api_key: Option<&str>) -> Self {
-        let authorization = api_key.map(|key| format!("Bearer {key}"));
-        Self { http: Client::builder(TokioExecutor::new()).build_http(), authorization }
-    }
-
-    /// A node's view of the cluster, or `None` if it does not answer.
-    pub(crate) async fn fetch_view(&self, node: SocketAddr) -> Option<NodeView> {
-        let mut request = Request::get(format!("http://{node}/v1/cluster"));
-        if let Some(authorization) = &self.authorization {
-            request = request.header(AUTHORIZATION, authorization);
-        }
-        let request = request.body(Full::default()).ok()?;
-        let asking = async {
-            let answer = self.http.request(request).await.ok()?;
-            let body = Limited::new(answer.into_body(), ANSWER_BYTES_MAX).collect().await.ok()?;
-            serde_json::from_slice(&body.to_bytes()).ok()
-        };
-        tokio::time::timeout(ANSWER_TIMEOUT, asking).await.ok()?
-    }
+/// A node's view of the cluster, or `None` if it does not answer.
+pub(crate) async fn fetch_view(client: &Client, node: SocketAddr) -> Option<NodeView> {
+    let node = node.to_string();
+    let asking = client.request_raw(&node, &Method::GET, "/v1/cluster", None, None, ANSWER_TIMEOUT);
+    // The client itself would wait a margin longer.
+    let body = timeout(ANSWER_TIMEOUT, asking).await.ok()?.ok()?;
+    parse_response(&body).ok()
 }
 
 /// An event to report once.

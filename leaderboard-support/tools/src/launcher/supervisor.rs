@@ -16,11 +16,12 @@ use tokio::time::{MissedTickBehavior, interval, sleep};
 use super::commands::{Command, spawn_stdin_reader};
 use super::control_socket::{self, PageRequest};
 use super::load::LoadGenerator;
-use super::observer::{NodeView, Observation, Observer, StatusClient};
+use super::observer::{NodeView, Observation, Observer, fetch_view};
 use super::plan::{Member, Plan, display_path};
 use super::process::{Process, describe_exit, last_matching_line, refused_to_run};
 use super::relays::Relays;
 use super::screen::{NodeRow, Screen};
+use crate::client::Client;
 use crate::exit::{FAILED, Failure};
 
 mod admin;
@@ -99,7 +100,7 @@ struct Launcher<'a> {
     running: BTreeMap<Member, Process>,
     /// The futures that wait for the end of each process.
     lives: JoinSet<(Member, io::Result<ExitStatus>)>,
-    questioner: StatusClient,
+    client: Client,
     /// Status requests that are under way, at most one for each node.
     questions: JoinSet<(u16, u32, Option<NodeView>)>,
     asked: BTreeSet<u16>,
@@ -115,20 +116,21 @@ struct Launcher<'a> {
 
 impl<'a> Launcher<'a> {
     fn new(plan: &'a Plan, exe: PathBuf, relays: Option<Relays>) -> Self {
+        let client = Client::for_launcher(plan.api_key());
         Self {
             plan,
             screen: Screen::new(),
             exe,
             running: BTreeMap::new(),
             lives: JoinSet::new(),
-            questioner: StatusClient::new(plan.api_key()),
+            client: client.clone(),
             questions: JoinSet::new(),
             asked: BTreeSet::new(),
             observer: Observer::default(),
             failed: BTreeSet::new(),
             dying: BTreeMap::new(),
             relays,
-            load: LoadGenerator::new(connect_address(plan.listen()), plan.api_key()),
+            load: LoadGenerator::new(connect_address(plan.listen()), client),
         }
     }
 
@@ -225,9 +227,9 @@ impl<'a> Launcher<'a> {
         for (&member, process) in &self.running {
             let Member::Node(id) = member else { continue };
             if self.asked.insert(id) {
-                let (questioner, node) = (self.questioner.clone(), self.plan.http_address(id));
+                let (client, node) = (self.client.clone(), self.plan.http_address(id));
                 let pid = process.pid;
-                self.questions.spawn(async move { (id, pid, questioner.fetch_view(node).await) });
+                self.questions.spawn(async move { (id, pid, fetch_view(&client, node).await) });
             }
         }
     }
@@ -309,14 +311,14 @@ impl<'a> Launcher<'a> {
         self.screen.print_stopping();
         let nodes: Vec<Member> = self.plan.node_ids().map(Member::Node).collect();
         let mut stopped = Ok(());
-        for (members, patience) in
+        for (members, timeout) in
             [(vec![Member::Balancer], BALANCER_STOP_TIMEOUT), (nodes, NODES_STOP_TIMEOUT)]
         {
             self.signal(&members, Signal::TERM);
             self.signal(&members, Signal::CONT); // A paused process handles no other signal.
             tokio::select! {
                 () = self.wait_for_exit(&members) => {}
-                () = sleep(patience) => {
+                () = sleep(timeout) => {
                     self.screen.print_hint("not everything stops in time: the rest is killed");
                     self.signal(&members, Signal::KILL);
                 }

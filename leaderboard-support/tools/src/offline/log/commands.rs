@@ -1,5 +1,6 @@
 //! Commands in the log, decoded for people and for programs.
 
+use leaderboard_app_http::hex;
 use leaderboard_app_state::board::Submission;
 use leaderboard_app_state::encoding::codec::DecodeError;
 use leaderboard_app_state::log::change::{Change, Presence};
@@ -24,7 +25,7 @@ pub(super) fn format_command(bytes: &[u8]) -> String {
             let shown = &bytes[..bytes.len().min(UNKNOWN_BYTES_SHOWN)];
             let more = if shown.len() < bytes.len() { "…" } else { "" };
             let length = text::pluralize(bytes.len() as u64, "byte");
-            format!("0x{}{more} ({length}: {error})", text::hex(shown))
+            format!("0x{}{more} ({length}: {error})", hex::encode(shown))
         }
     }
 }

@@ -1,11 +1,11 @@
 //! Records as lines, of text or of JSON.
 
+use leaderboard_app_http::hex;
 use raft_core::{Entry, HardState, LogBase, LogIndex, Membership, NodeId, Payload};
 use raft_wal::inspect::{LocatedRecord, Record};
 use serde::Serialize;
 
 use super::commands::{self, CommandField};
-use super::text;
 use crate::output::table::format_timestamp;
 
 /// The index that a record is about; `None` for votes and seals.
@@ -152,7 +152,7 @@ fn entry_fields(entry: Entry) -> (&'static str, EntryFields) {
                 Err(error) => PayloadFields::Unknown {
                     bytes: length,
                     command: (),
-                    hex: text::hex(&bytes),
+                    hex: hex::encode(&bytes),
                     error: error.to_string(),
                 },
             };

@@ -1,7 +1,6 @@
 //! Text for people: escaped for terminals, cut or wrapped, and with readable sizes.
 
 use std::borrow::Cow;
-use std::fmt::Write as _;
 
 use rustix::termios::tcgetwinsize;
 
@@ -84,16 +83,6 @@ pub(super) fn format_size(bytes: u64) -> String {
 /// `1 record`, `2 records`.
 pub(super) fn pluralize(number: u64, what: &str) -> String {
     format!("{number} {what}{}", if number == 1 { "" } else { "s" })
-}
-
-/// Bytes as hexadecimal digits.
-pub(super) fn hex(bytes: &[u8]) -> String {
-    let mut digits = String::with_capacity(2 * bytes.len());
-    for byte in bytes {
-        // Writing to a string cannot fail.
-        let _ = write!(digits, "{byte:02x}");
-    }
-    digits
 }
 
 #[cfg(test)]
