@@ -79,13 +79,13 @@ impl Rest {
         Self { api, routes: routes(), meters: RequestMetrics::new(), guard }
     }
 
-    /// Returns a refusal if this client may not open a trunk.
+    /// Returns a refusal if this client may not open a multiplexed connection.
     pub(crate) fn check_mux_upgrade<B>(
         &self,
         request: &http::Request<B>,
         peer: IpAddr,
     ) -> Option<Response> {
-        let admitted = self.guard.admit(peer, request.headers(), TRUNK_SCOPE);
+        let admitted = self.guard.admit(peer, request.headers(), MUX_SCOPE);
         let denied = Problem::denied(admitted.err()?);
         Some(denied.render(self.api.raft.leader()))
     }
@@ -164,8 +164,9 @@ impl Rest {
     }
 }
 
-/// The scope that a key needs to open a trunk. Each request on the trunk needs its own key too.
-const TRUNK_SCOPE: Option<Scope> = Some(Scope::Read);
+/// The scope that a key needs to open a multiplexed connection. Each request on it needs its own
+/// key too.
+const MUX_SCOPE: Option<Scope> = Some(Scope::Read);
 
 fn replay_counter() -> Counter {
     ::metrics::counter!("idempotent_replays_total")

@@ -362,7 +362,7 @@ impl Log {
         (run.end - begin <= bytes_max).then_some(&run.entries)
     }
 
-    /// As `share`, but run by run, without copying.
+    /// As `slice`, but run by run, without copying.
     pub(crate) fn run_slices(
         &self,
         from: LogIndex,

@@ -489,7 +489,7 @@ impl<S: StateMachine> RaftHandle<S> {
         all.map(|(id, entry)| (id, (entry.address, entry.note))).collect()
     }
 
-    /// The address on which the node listens for the other nodes. Useful if [`NodeConfig::subscribe`]
+    /// The address on which the node listens for the other nodes. Useful if [`NodeConfig::listen`]
     /// left the choice of the port to the system.
     #[must_use]
     pub fn local_addr(&self) -> SocketAddr {

@@ -177,8 +177,8 @@ impl Requests {
         ticket.wait_until(deadline).await
     }
 
-    /// Waits until a linearizable read of this node's state machine is allowed. `asks` selects how
-    /// the leader confirms that it still leads.
+    /// Waits until a linearizable read of this node's state machine is allowed. `consistency`
+    /// selects how the leader confirms that it still leads.
     pub(crate) async fn read_linearizable(
         &self,
         consistency: Consistency,

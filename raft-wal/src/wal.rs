@@ -289,7 +289,7 @@ impl Wal {
     }
 
     /// Free space: whether the disk has enough. While it is [`Space::Low`], reject new commands.
-    /// That is too late for writes in flight: use [`Wal::free_bytes`] for those.
+    /// That is too late for writes in flight: use [`Wal::room_bytes`] for those.
     #[doc(alias("free space", "disk full"))]
     #[must_use]
     pub fn space(&self) -> Space {
@@ -305,7 +305,7 @@ impl Wal {
         self.shared.backlog.load(Ordering::Acquire)
     }
 
-    /// Free space that is preallocated: the bytes, as [`Wal::batch_bytes_of`] counts them, that can be
+    /// Free space that is preallocated: the bytes, as [`Wal::bytes_of`] counts them, that can be
     /// submitted without waiting, even if the disk is full by now. Use it for backpressure.
     ///
     /// Receipts come in the order of the writes, so a vote after commands that wait for space has
@@ -322,7 +322,7 @@ impl Wal {
 
     /// Upper bound on the encoded size of one write of these entries, with a vote and a truncation.
     /// A write larger than a segment, [`WalConfig::segment_bytes`], never fits into
-    /// [`Wal::free_bytes`].
+    /// [`Wal::room_bytes`].
     #[doc(alias = "encoded_len")]
     #[must_use]
     pub fn bytes_of(entries: &[Entry]) -> u64 {

@@ -48,7 +48,7 @@ pub(crate) enum ResumePoint {
     Impossible,
 }
 
-/// A message for all followers.
+/// A message for all subscribers.
 pub(crate) struct Step {
     /// `message` is a delta for clients whose last step has an index in this range. The list may
     /// have changed between two equal versions, so no other client may apply it.

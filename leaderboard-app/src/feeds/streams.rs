@@ -1,4 +1,4 @@
-//! The rankings of a node that clients follow, and slots for their followers.
+//! The rankings of a node that clients follow, and slots for their subscribers.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -40,7 +40,7 @@ impl Streams {
         })
     }
 
-    /// Reserves a slot for one more follower, if there is one.
+    /// Reserves a slot for one more subscriber, if there is one.
     pub(crate) fn acquire_slot(&self) -> Option<OwnedSemaphorePermit> {
         Arc::clone(&self.places).try_acquire_owned().ok()
     }
@@ -50,7 +50,7 @@ impl Streams {
         self.feeds.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Follows a ranking. All its followers share one feed.
+    /// Follows a ranking. All its subscribers share one feed.
     pub(crate) fn subscribe(
         self: &Arc<Self>,
         wanted: Subscription,
@@ -85,7 +85,7 @@ impl Streams {
     }
 }
 
-/// A running feed. However it ends, its followers are informed.
+/// A running feed. However it ends, its subscribers are informed.
 struct RunningFeed {
     streams: Arc<Streams>,
     feed: Arc<Feed>,

@@ -1,4 +1,4 @@
-//! Client connections of a node: requests go to the routes, or the connection becomes a trunk.
+//! Client connections of a node: requests go to the routes, or the connection becomes multiplexed.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -44,9 +44,9 @@ impl Service {
         drain: watch::Receiver<bool>,
     ) {
         let rest = Arc::new(rest);
-        let for_trunks = Arc::clone(&rest);
+        let for_mux = Arc::clone(&rest);
         let answer = move |request, peer| {
-            let rest = Arc::clone(&for_trunks);
+            let rest = Arc::clone(&for_mux);
             async move { rest.handle(request, peer).await }
         };
         let opened = self.started.set((rest, MuxServer::new(answer, head_timeout, drain)));
@@ -71,11 +71,11 @@ impl Handler for ClientHandler {
     ) -> Option<Response<Body>> {
         let Service { node, guard, started } = &*self.service;
         is_mux_upgrade(request).then(|| {
-            let Some((rest, trunk_server)) = started.get() else {
+            let Some((rest, mux_server)) = started.get() else {
                 return starting::respond(*node, guard, request, None);
             };
             let refused = rest.check_mux_upgrade(request, self.peer);
-            refused.unwrap_or_else(|| trunk_server.accept(request, self.peer, busy()))
+            refused.unwrap_or_else(|| mux_server.accept(request, self.peer, busy()))
         })
     }
 

@@ -1,8 +1,8 @@
 //! Boards: `/v1/boards` and everything below it, and players on all of them.
 //!
 //! This module handles the boards themselves; `scores` adds scores; `corrections` sets scores, and
-//! renames and removes players; `windows`, `players` and `distribution` read rankings; `import` and
-//! `export` take and give files.
+//! renames and removes players; `rankings`, `ranges`, `players` and `distribution` read rankings;
+//! `import` and `export` take and give files.
 
 use std::sync::Arc;
 

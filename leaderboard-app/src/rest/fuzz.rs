@@ -1,4 +1,4 @@
-//! Fuzzing of the parsers of a node's requests, without a node: see `../hostile.rs`.
+//! Fuzzing of the parsers of a node's requests, without a node: see `../fuzz.rs`.
 
 use std::cell::Cell;
 use std::time::Duration;

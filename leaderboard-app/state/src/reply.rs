@@ -229,7 +229,7 @@ impl Outcome {
         }
     }
 
-    /// Reads what [`Outcome::encode_at`] wrote.
+    /// Reads what [`Outcome::encode_into`] wrote.
     pub(crate) fn read(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
         Ok(match reader.u8()? {
             KIND_ADDED => Self::Added(Receipt::read(reader)?),

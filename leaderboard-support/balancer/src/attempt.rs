@@ -1,4 +1,4 @@
-//! The result of one try: what a node's answer means for the request, and for the node.
+//! The result of one attempt: what a node's answer means for the request, and for the node.
 
 use std::error::Error;
 
@@ -23,7 +23,7 @@ const LASTING: [&str; 2] = ["overloaded", "disk_full"];
 /// Maximum bytes of a refusal. A longer one is not from a node.
 const REFUSAL_BYTES_MAX: usize = 64 << 10;
 
-/// How one try ended.
+/// How one attempt ended.
 pub(crate) enum AttemptResult {
     /// With an answer for the client.
     Answered(Response<ReplyBody>),
@@ -76,7 +76,7 @@ impl AttemptResult {
     /// nothing.
     pub(crate) fn costs_retry_budget(&self) -> bool {
         match self {
-            // An overtaken try has, but a failover must not fail for the budget.
+            // An overtaken attempt has, but a failover must not fail for the budget.
             Self::Answered(_)
             | Self::Misdirected(_)
             | Self::Unreachable(_)
@@ -114,7 +114,7 @@ impl Rejection {
     }
 }
 
-/// Whether an answer also holds for the earlier tries of the same write, which a node may have
+/// Whether an answer also holds for the earlier attempts of the same write, which a node may have
 /// applied or may still apply. Only a decision that is recorded under the idempotency key does: any
 /// other refusal is that of one node at one moment.
 pub(crate) fn is_definitive<B>(answer: &Response<B>) -> bool {

@@ -1,11 +1,11 @@
 //! The retry budget limits retries to a share of the recent requests. Without it, the balancer
 //! would multiply the load of nodes that are slow because they are overloaded.
 //!
-//! A retry counts only if the try before it may have cost a node work. It does not count if that
-//! node was unreachable or refused immediately, or after an election, so the budget does not hinder
-//! a failover. When a leader is killed, each request that it was handling is sent again once. These
-//! are as many as arrive while one request runs. If that takes less than a fifth of [`WINDOW`], the
-//! default budget, a fifth of the requests in the window, covers them.
+//! A retry counts only if the attempt before it may have cost a node work. It does not count if
+//! that node was unreachable or refused immediately, or after an election, so the budget does not
+//! hinder a failover. When a leader is killed, each request that it was handling is sent again
+//! once. These are as many as arrive while one request runs. If that takes less than a fifth of
+//! [`WINDOW`], the default budget, a fifth of the requests in the window, covers them.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};

@@ -149,7 +149,7 @@ pub struct BalancerConfig {
     /// The header `Authorization` with which the balancer asks the nodes for the members, if they
     /// need an API key. Without it, the balancer uses `nodes` only.
     pub nodes_key: Option<HeaderValue>,
-    /// How long a request may take, including all tries.
+    /// How long a request may take, including all attempts.
     pub request_timeout: Duration,
     /// How long one node may take to begin its answer.
     pub try_timeout: Duration,

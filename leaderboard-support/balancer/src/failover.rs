@@ -17,7 +17,7 @@ use super::health;
 use super::node::{Node, header_u64};
 use super::nodes::Nodes;
 
-/// A try that takes this long is slow. An election after a leader's silence takes longer.
+/// An attempt that takes this long is slow. An election after a leader's silence takes longer.
 pub(crate) const SLOW: Duration = Duration::from_millis(100);
 
 /// The pause between two polls of one node.
@@ -89,8 +89,8 @@ impl Failover {
         }
     }
 
-    /// Resolves when a try at `node` waits in vain: most nodes name a leader, and `node` names
-    /// another or none, or it is not the one of the try's beginning (`led_by`, 0 if unknown).
+    /// Resolves when an attempt at `node` waits in vain: most nodes name a leader, and `node` names
+    /// another or none, or it is not the one of the attempt's beginning (`led_by`, 0 if unknown).
     /// Unless `may_leave_stalled`, it waits until `node` gives a sign of life.
     pub(crate) async fn wait_for_successor(
         &self,

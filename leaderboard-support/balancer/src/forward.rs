@@ -90,7 +90,7 @@ impl Forwarder {
         Self {
             nodes,
             client,
-            // There must be time for a second try.
+            // There must be time for a second attempt.
             try_timeout: config.try_timeout.min(config.request_timeout / 2),
             writes: config.writes,
             retries: RetryCounters::default(),
@@ -139,48 +139,48 @@ impl Forwarder {
 
     async fn forward_with_retries(&self, request: &mut ClientRequest) -> Response<ReplyBody> {
         let no_key_helps = request.is_write() && !request.is_idempotent();
-        let mut tries = RetryState { no_key_helps, ..RetryState::default() };
+        let mut attempts = RetryState { no_key_helps, ..RetryState::default() };
         let mut round = self.nodes.attempt_order_from(self.preferred_node(request));
         let (mut has_cluster, mut successor_id) = (false, None);
         loop {
             let Some(node) = round.next() else {
-                if !tries.advance_round() {
-                    return tries.final_error();
+                if !attempts.advance_round() {
+                    return attempts.final_error();
                 }
-                sleep(tries.backoff().min(request.time_left())).await;
+                sleep(attempts.backoff().min(request.time_left())).await;
                 round = self.nodes.attempt_order_from(None);
                 continue;
             };
             let left = request.time_left();
-            if left < RETRY_MIN && tries.count > 0 {
-                tries.deadline_passed = true;
-                return tries.final_error();
+            if left < RETRY_MIN && attempts.count > 0 {
+                attempts.deadline_passed = true;
+                return attempts.final_error();
             }
             let budget = self.budgets.for_request(request.is_write());
-            if std::mem::take(&mut tries.next_counts) && !budget.take_retry(Instant::now()) {
-                tries.budget_is_spent = true;
-                return tries.final_error();
+            if std::mem::take(&mut attempts.next_counts) && !budget.take_retry(Instant::now()) {
+                attempts.budget_is_spent = true;
+                return attempts.final_error();
             }
-            tries.count += 1;
+            attempts.count += 1;
             // Only the cluster that may have applied a write knows its key.
-            if !(tries.may_be_applied && has_cluster) {
+            if !(attempts.may_be_applied && has_cluster) {
                 let choice = self.nodes.served_cluster();
-                tries.is_unconfirmed = choice.as_ref().is_some_and(|it| !it.is_confirmed);
-                has_cluster = choice.is_some() && !tries.is_unconfirmed;
+                attempts.is_unconfirmed = choice.as_ref().is_some_and(|it| !it.is_confirmed);
+                has_cluster = choice.is_some() && !attempts.is_unconfirmed;
                 request.pin_to_cluster(choice);
             }
-            tries.stays = request.is_upload()
-                || tries.stalled > 0
-                    && tries.stalled >= self.nodes.tolerated_failures()
+            attempts.stays = request.is_upload()
+                || attempts.stalled > 0
+                    && attempts.stalled >= self.nodes.tolerated_failures()
                     && !node.is_down();
             // A request that is not sent again gets all the remaining time.
-            let has_all = no_key_helps || tries.stays;
+            let has_all = no_key_helps || attempts.stays;
             let limit = if has_all { left } else { left.min(self.try_timeout) };
-            let tried = self.run_attempt(&node, request, limit, &mut tries).await;
+            let tried = self.run_attempt(&node, request, limit, &mut attempts).await;
             if matches!(&tried, AttemptResult::Answered(answer) if !answer.status().is_server_error())
             {
                 // This node could answer in time, so the late ones have a problem.
-                tries.late.drain(..).for_each(|late| late.blame_timeout(&node));
+                attempts.late.drain(..).for_each(|late| late.blame_timeout(&node));
             }
             // Once for each leader, or the rounds would never end.
             if let AttemptResult::LeaderChanged(successor) = &tried
@@ -188,11 +188,11 @@ impl Forwarder {
             {
                 round = self.nodes.attempt_order_from(Some(Arc::clone(&successor.leader)));
             }
-            if let Some(answer) = self.record_attempt(tried, &mut tries, request) {
+            if let Some(answer) = self.record_attempt(tried, &mut attempts, request) {
                 return answer;
             }
-            if tries.may_be_applied && !request.is_idempotent() {
-                return tries.final_error();
+            if attempts.may_be_applied && !request.is_idempotent() {
+                return attempts.final_error();
             }
         }
     }
@@ -206,56 +206,58 @@ impl Forwarder {
         if from_leader { self.nodes.leader() } else { None }
     }
 
-    /// Evaluates how a try ended; returns the answer if there is one for the client.
+    /// Evaluates how an attempt ended; returns the answer if there is one for the client.
     fn record_attempt(
         &self,
         tried: AttemptResult,
-        tries: &mut RetryState,
+        attempts: &mut RetryState,
         request: &ClientRequest,
     ) -> Option<Response<ReplyBody>> {
-        tries.next_counts = tried.costs_retry_budget();
+        attempts.next_counts = tried.costs_retry_budget();
         let reason = match tried {
-            // An earlier try may have been applied, and this answer leaves that open.
-            AttemptResult::Answered(answer) if tries.may_be_applied && !is_definitive(&answer) => {
+            // An earlier attempt may have been applied, and this answer leaves that open.
+            AttemptResult::Answered(answer)
+                if attempts.may_be_applied && !is_definitive(&answer) =>
+            {
                 let status = answer.status();
-                tries.last_error =
+                attempts.last_error =
                     Some(format!("one was refused with {status}, but an earlier one may count"));
-                return Some(std::mem::take(tries).final_error());
+                return Some(std::mem::take(attempts).final_error());
             }
             AttemptResult::Answered(answer) => return Some(answer),
             AttemptResult::Refused(refused) => {
-                tries.may_be_applied |=
+                attempts.may_be_applied |=
                     request.is_write() && refused.outcome != Outcome::NotApplied;
-                tries.hope_this_round |= refused.is_transient();
-                tries.last_refusal = Some(refused);
+                attempts.hope_this_round |= refused.is_transient();
+                attempts.last_refusal = Some(refused);
                 &self.retries.refused
             }
             AttemptResult::Misdirected(ClusterClaim::Id(id))
                 if request.names_cluster
-                    && !tries.may_be_applied
+                    && !attempts.may_be_applied
                     && self.nodes.cluster_id().as_ref() == Some(&id) =>
             {
                 return Some(wrong_cluster(id).map(ReplyBody::from));
             }
             AttemptResult::Misdirected(_) => {
                 let error = "the node does not belong to the cluster that most nodes name";
-                tries.last_error.get_or_insert_with(|| error.to_owned());
+                attempts.last_error.get_or_insert_with(|| error.to_owned());
                 &self.retries.refused
             }
             AttemptResult::Unreachable(error) => {
-                tries.last_error = Some(error);
+                attempts.last_error = Some(error);
                 &self.retries.unreachable
             }
             AttemptResult::Broken(error) => {
-                tries.record_no_response(request, error, false);
+                attempts.record_no_response(request, error, false);
                 &self.retries.broken
             }
             AttemptResult::Stalled => {
-                tries.record_no_response(request, SILENT.to_owned(), true);
+                attempts.record_no_response(request, SILENT.to_owned(), true);
                 &self.retries.broken
             }
             AttemptResult::LeaderChanged(successor) => {
-                tries.record_no_response(
+                attempts.record_no_response(
                     request,
                     "the leader changed".to_owned(),
                     successor.leaves_stalled,
@@ -272,7 +274,7 @@ impl Forwarder {
         node: &Arc<Node>,
         request: &ClientRequest,
         limit: Duration,
-        tries: &mut RetryState,
+        attempts: &mut RetryState,
     ) -> AttemptResult {
         // It would refuse the request, but should not see the client's API key either.
         if self.nodes.is_foreign(node) {
@@ -281,7 +283,7 @@ impl Forwarder {
         let attempt = node.start_attempt();
         let waiting = node.track_pending();
         let led_by = self.nodes.last_leader();
-        let tried = self.send_and_wait(node, request, limit, led_by, tries.stays).await;
+        let tried = self.send_and_wait(node, request, limit, led_by, attempts.stays).await;
         drop(waiting);
         // If the client has set a shorter time limit, a timeout says nothing about the node.
         let had_its_time = limit >= self.try_timeout;
@@ -312,7 +314,7 @@ impl Forwarder {
                 .node_fault_status()
             {
                 Some(StatusCode::GATEWAY_TIMEOUT) if had_its_time => {
-                    tries.late.push(attempt.to_timed_out());
+                    attempts.late.push(attempt.to_timed_out());
                 }
                 Some(StatusCode::GATEWAY_TIMEOUT) | None => attempt.record_success(),
                 Some(status) => {
@@ -369,7 +371,7 @@ impl Forwarder {
         let tried = match send_multiplexed(node, request, limit).await {
             Ok(answer) => classify_response(answer.map(Full::new), request).await,
             Err(MuxError::Broken(error)) => AttemptResult::Broken(error),
-            // Boxed, so that the future of a request on a trunk stays small.
+            // Boxed, so that the future of a multiplexed request stays small.
             Err(MuxError::UseSeparate) => Box::pin(self.send_pooled(node, request, limit)).await,
         };
         let tried = tried.require_node_header(request.is_write() && node.id().is_some());
@@ -396,7 +398,7 @@ impl Forwarder {
     }
 }
 
-/// Sends a request over the trunk, the connection that it shares with other requests.
+/// Sends a request over the multiplexed connection, which it shares with other requests.
 async fn send_multiplexed(
     node: &Node,
     request: &ClientRequest,
@@ -404,14 +406,14 @@ async fn send_multiplexed(
 ) -> Result<Response<Bytes>, MuxError> {
     // A request that cannot be repeated must not fail because of other requests.
     let alone = request.is_write() && !request.is_idempotent();
-    // A trunk carries only complete answers.
+    // A multiplexed connection carries only complete answers.
     if alone || request.body.len() > SHARED_BODY_BYTES_MAX || request.wants_stream() {
         return Err(MuxError::UseSeparate);
     }
-    let trunk = node.mux(request.headers.get(AUTHORIZATION)).ok_or(MuxError::UseSeparate)?;
+    let mux = node.mux(request.headers.get(AUTHORIZATION)).ok_or(MuxError::UseSeparate)?;
     let ClientRequest { method, target, headers, .. } = request;
     let instead = timeout_header(request, limit).map(|value| (REQUEST_TIMEOUT, value));
-    trunk.request(&RequestHead { method, target, headers, instead }, &request.body).await
+    mux.request(&RequestHead { method, target, headers, instead }, &request.body).await
 }
 
 /// The request that is sent to a node.

@@ -1,4 +1,4 @@
-//! The trunk to a node, opened when it is first needed and again when it broke.
+//! The multiplexed connection to a node, opened when it is first needed and again when it broke.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -10,16 +10,18 @@ use leaderboard_app_http::mux::MuxClient;
 use tokio::time::{Instant, timeout};
 use tracing::debug;
 
-/// Time limit for opening a trunk.
+/// Time limit for opening a multiplexed connection.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The pause after a failed attempt to open a trunk.
+/// The pause after a failed attempt to open a multiplexed connection.
 const PAUSE: Duration = Duration::from_millis(250);
 
-/// The pause before trying again with a node that does not support trunks: it may be upgraded.
-const PAUSE_WITHOUT_TRUNKS: Duration = Duration::from_secs(30);
+/// The pause before trying again with a node that does not support multiplexing: it may be
+/// upgraded.
+const PAUSE_WITHOUT_MUX: Duration = Duration::from_secs(30);
 
-/// Holds the trunk to one node. While there is none, requests use separate connections.
+/// Holds the multiplexed connection to one node. While there is none, requests use separate
+/// connections.
 #[derive(Debug)]
 pub(crate) struct MuxSlot {
     connector: Connector,
@@ -38,8 +40,8 @@ impl MuxSlot {
         Self { connector, state: Arc::new(Mutex::new(MuxState::Closed { until: None })) }
     }
 
-    /// The trunk to the node at `address`, if it is open. Otherwise begins to open one with this
-    /// API key; any client's key will do, because each request on the trunk carries its own.
+    /// The multiplexed connection to the node at `address`, if it is open. Otherwise begins to open
+    /// one with this API key; any client's key will do, because each request on it carries its own.
     pub(crate) fn get_or_connect(
         &self,
         address: &NodeAddress,
@@ -47,7 +49,7 @@ impl MuxSlot {
     ) -> Option<Arc<MuxClient>> {
         let mut state = lock(&self.state);
         match &*state {
-            MuxState::Open(trunk) if !trunk.is_closed() => return Some(Arc::clone(trunk)),
+            MuxState::Open(mux) if !mux.is_closed() => return Some(Arc::clone(mux)),
             MuxState::Opening => return None,
             MuxState::Closed { until } if until.is_some_and(|until| Instant::now() < until) => {
                 return None;
@@ -61,8 +63,8 @@ impl MuxSlot {
         None
     }
 
-    /// Stops using the trunk for new requests, because the node does not answer. Requests in
-    /// progress keep it until they time out.
+    /// Stops using the multiplexed connection for new requests, because the node does not answer.
+    /// Requests in progress keep it until they time out.
     pub(crate) fn invalidate(&self) {
         let mut state = lock(&self.state);
         if matches!(*state, MuxState::Open(_)) {
@@ -79,11 +81,11 @@ async fn open_mux(
 ) {
     let opened = timeout(OPEN_TIMEOUT, MuxClient::open(&connector, &address, key)).await;
     let next = match opened {
-        Ok(Ok(Some(trunk))) => {
+        Ok(Ok(Some(mux))) => {
             debug!(target: "leaderboard_app::balancer::line", node = %address, "a trunk is open");
-            MuxState::Open(Arc::new(trunk))
+            MuxState::Open(Arc::new(mux))
         }
-        Ok(Ok(None)) => MuxState::Closed { until: Some(Instant::now() + PAUSE_WITHOUT_TRUNKS) },
+        Ok(Ok(None)) => MuxState::Closed { until: Some(Instant::now() + PAUSE_WITHOUT_MUX) },
         Ok(Err(_)) | Err(_) => MuxState::Closed { until: Some(Instant::now() + PAUSE) },
     };
     *lock(&state) = next;

@@ -44,10 +44,10 @@ pub(crate) struct Node {
     went_down: Notify,
     /// Whether the last probe got no answer at all.
     silent: watch::Sender<bool>,
-    /// Tries whose answer has not begun.
+    /// Attempts whose answer has not begun.
     waiting: AtomicUsize,
     in_flight: AtomicUsize,
-    tries: AtomicU64,
+    attempts: AtomicU64,
     failures: AtomicU64,
 }
 
@@ -66,7 +66,7 @@ impl Node {
             silent: watch::Sender::new(false),
             waiting: AtomicUsize::new(0),
             in_flight: AtomicUsize::new(0),
-            tries: AtomicU64::new(0),
+            attempts: AtomicU64::new(0),
             failures: AtomicU64::new(0),
         }
     }
@@ -105,7 +105,8 @@ impl Node {
         *self.has_left.borrow() && self.in_flight.load(Ordering::Relaxed) == 0
     }
 
-    /// The trunk to this node, if it is open. If not, begins to open one with this key.
+    /// The multiplexed connection to this node, if it is open. If not, begins to open one with this
+    /// key.
     pub(crate) fn mux(&self, key: Option<&HeaderValue>) -> Option<Arc<MuxClient>> {
         self.mux_slot.get_or_connect(&self.address, key)
     }
@@ -233,9 +234,9 @@ impl Node {
         self.went_down.notified().await;
     }
 
-    /// Counts one try until the returned value is dropped.
+    /// Counts one attempt until the returned value is dropped.
     pub(crate) fn start_attempt(self: &Arc<Self>) -> Attempt {
-        self.tries.fetch_add(1, Ordering::Relaxed);
+        self.attempts.fetch_add(1, Ordering::Relaxed);
         self.in_flight.fetch_add(1, Ordering::Relaxed);
         Attempt { node: Arc::clone(self), begun: Instant::now() }
     }
@@ -258,7 +259,7 @@ impl Node {
             since: ejection.since.elapsed(),
             ejection,
             in_flight: self.in_flight.load(Ordering::Relaxed),
-            tries: self.tries.load(Ordering::Relaxed),
+            attempts: self.attempts.load(Ordering::Relaxed),
             failures: self.failures.load(Ordering::Relaxed),
         }
     }
@@ -277,9 +278,9 @@ pub(crate) struct NodeSnapshot {
     pub(crate) share: f64,
     /// How long the node has been in or out.
     pub(crate) since: Duration,
-    /// Tries that are not finished, answers still streaming included.
+    /// Attempts that are not finished, answers still streaming included.
     pub(crate) in_flight: usize,
-    pub(crate) tries: u64,
+    pub(crate) attempts: u64,
     pub(crate) failures: u64,
 }
 
@@ -289,7 +290,7 @@ impl NodeSnapshot {
     }
 }
 
-/// A try that a node has not answered in time.
+/// An attempt that a node has not answered in time.
 #[derive(Debug)]
 pub(crate) struct TimedOutAttempt {
     node: Arc<Node>,
@@ -297,7 +298,8 @@ pub(crate) struct TimedOutAttempt {
 }
 
 impl TimedOutAttempt {
-    /// Counts the late try as an error of its node, because `other` has answered the same request.
+    /// Counts the late attempt as an error of its node, because `other` has answered the same
+    /// request.
     pub(crate) fn blame_timeout(self, other: &Arc<Node>) {
         if !Arc::ptr_eq(&self.node, other) {
             self.node.record_server_error(
@@ -340,7 +342,7 @@ impl Attempt {
         self.node.record_server_error(self.begun, error);
     }
 
-    /// Ends a try without an answer in time. It is an error only if another node answers.
+    /// Ends an attempt without an answer in time. It is an error only if another node answers.
     pub(crate) fn to_timed_out(&self) -> TimedOutAttempt {
         TimedOutAttempt { node: Arc::clone(&self.node), begun: self.begun }
     }

@@ -16,12 +16,12 @@ pub(crate) struct ReplyBody {
     content: Either<Full<Bytes>, Incoming>,
     /// Ends a stream that would go on for ever.
     until: Option<Pin<Box<dyn Future<Output = ()> + Send>>>,
-    /// Keeps the try counted while its answer streams.
+    /// Keeps the attempt counted while its answer streams.
     attempt: Option<Attempt>,
 }
 
 impl ReplyBody {
-    /// The same, as the answer to this try.
+    /// The same, as the answer to this attempt.
     pub(crate) fn with_attempt(self, attempt: Attempt) -> Self {
         Self { attempt: Some(attempt), ..self }
     }

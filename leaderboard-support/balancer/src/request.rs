@@ -37,7 +37,7 @@ pub(crate) struct ClientRequest {
     pub(crate) method: Method,
     kind: Kind,
     pub(crate) target: PathAndQuery,
-    /// End-to-end headers and the balancer's own, without the time limit of a try.
+    /// End-to-end headers and the balancer's own, without the time limit of an attempt.
     pub(crate) headers: HeaderMap,
     pub(crate) body: Bytes,
     deadline: Instant,

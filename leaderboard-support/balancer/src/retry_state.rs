@@ -1,4 +1,4 @@
-//! The tries of one request: when another round may help, and the answer if none does.
+//! The attempts of one request: when another round may help, and the answer if none does.
 
 use std::time::Duration;
 
@@ -15,12 +15,12 @@ use crate::attempt::Rejection;
 /// one, such as an election, the balancer goes on until the deadline.
 const HOPELESS_ROUNDS_MAX: u32 = 2;
 
-/// The pause after a round doubles from the first value to the second. An election with the default
-/// timeouts takes a few hundred milliseconds.
+/// Exponential backoff, without jitter: the pause after a round doubles from the first value to the
+/// second. An election with the default timeouts takes a few hundred milliseconds.
 const PAUSE_MIN: Duration = Duration::from_millis(25);
 const PAUSE_MAX: Duration = Duration::from_millis(200);
 
-/// The results of all tries of one request so far.
+/// The results of all attempts of one request so far.
 #[derive(Default)]
 pub(crate) struct RetryState {
     pub(crate) rounds: u32,
@@ -36,10 +36,10 @@ pub(crate) struct RetryState {
     /// The request stays with its node even if that stalls.
     pub(crate) stays: bool,
     pub(crate) deadline_passed: bool,
-    /// The next try counts against the retry budget.
+    /// The next attempt counts against the retry budget.
     pub(crate) next_counts: bool,
     pub(crate) budget_is_spent: bool,
-    /// The cluster was not confirmed at the last try.
+    /// The cluster was not confirmed at the last attempt.
     pub(crate) is_unconfirmed: bool,
     /// An idempotency key does not keep nodes from applying the request twice.
     pub(crate) no_key_helps: bool,
@@ -48,7 +48,7 @@ pub(crate) struct RetryState {
 }
 
 impl RetryState {
-    /// Records a try that was sent and got no answer.
+    /// Records an attempt that was sent and got no answer.
     pub(crate) fn record_no_response(
         &mut self,
         request: &ClientRequest,

@@ -63,9 +63,9 @@ pub(crate) async fn serve(
     shutdown: impl Future<Output = ()> + Send,
 ) {
     // Dropping the set at the end stops its tasks.
-    let mut followers = JoinSet::new();
+    let mut watchers = JoinSet::new();
     if let Some(authorities) = &authorities {
-        followers.spawn(authorities.clone().watch_file());
+        watchers.spawn(authorities.clone().watch_file());
     }
     // A request goes on to the next node while the first look-up of a name is slow.
     let resolver = Resolver::new(config.connect_timeout);
@@ -79,7 +79,7 @@ pub(crate) async fn serve(
         config: config.clone(),
         own: address,
     };
-    followers.spawn(members.run());
+    watchers.spawn(members.run());
     let stop = watch::Sender::new(false);
     let guard = Arc::new(guard);
     let limits = Limits {
@@ -99,7 +99,7 @@ pub(crate) async fn serve(
     });
     // Not all of `shared`: the drain lasts until nothing watches `stop`.
     let (forwarder, timeout) = (Arc::clone(&shared.forwarder), shared.config.probe_timeout);
-    followers.spawn(async move { forwarder.watch_leader(timeout).await });
+    watchers.spawn(async move { forwarder.watch_leader(timeout).await });
     let client = move |client| ClientHandler::new(&shared, client);
     server::serve(listener, guard, limits, client, stop, shutdown).await;
 }

@@ -190,7 +190,7 @@ impl StatusHandler {
                 since_ms: saturating_millis(now.since),
                 ejections: now.ejection.ejections,
                 in_flight: now.in_flight,
-                tries: now.tries,
+                tries: now.attempts,
                 failures: now.failures,
                 last_error: now.ejection.last_error,
                 cluster_id: node.cluster_id(),

@@ -36,7 +36,7 @@ pub struct Connector {
     tcp: HttpConnector<Resolver>,
     resolver: Resolver,
     /// How long the other side may take to accept, and then for its part of the TLS handshake.
-    patience: Duration,
+    connect_timeout: Duration,
     authorities: Option<Authorities>,
 }
 
@@ -45,17 +45,17 @@ pub type HttpConnection = MaybeHttpsStream<TokioIo<Socket>>;
 
 impl Connector {
     /// Without authorities there is no TLS. Waits for DNS as long as that takes.
-    pub fn new(patience: Duration, authorities: Option<Authorities>) -> Self {
-        Self::with_resolver(Resolver::new(Duration::MAX), patience, authorities)
+    pub fn new(connect_timeout: Duration, authorities: Option<Authorities>) -> Self {
+        Self::with_resolver(Resolver::new(Duration::MAX), connect_timeout, authorities)
     }
 
     pub fn with_resolver(
         resolver: Resolver,
-        patience: Duration,
+        connect_timeout: Duration,
         authorities: Option<Authorities>,
     ) -> Self {
         let mut tcp = HttpConnector::new_with_resolver(resolver.clone());
-        tcp.set_connect_timeout(Some(patience));
+        tcp.set_connect_timeout(Some(connect_timeout));
         tcp.set_nodelay(true);
         tcp.enforce_http(false);
         // Notices that the other machine has vanished while it should send the rest of an answer.
@@ -63,7 +63,7 @@ impl Connector {
         tcp.set_keepalive_interval(Some(KEEPALIVE));
         #[cfg(target_os = "linux")]
         tcp.set_tcp_user_timeout(Some(VANISHED_TIMEOUT));
-        Self { tcp, resolver, patience, authorities }
+        Self { tcp, resolver, connect_timeout, authorities }
     }
 
     pub fn resolver(&self) -> &Resolver {
@@ -85,7 +85,7 @@ impl Connector {
         let hosts = self.resolver.resolve(uri.host().unwrap_or_default()).await?;
         let usual_port = if uri.scheme() == Some(&Scheme::HTTPS) { 443 } else { 80 };
         let port = uri.port_u16().unwrap_or(usual_port);
-        Ok(Socket::Simulated(connect_any(&*network, &hosts, port, self.patience).await?))
+        Ok(Socket::Simulated(connect_any(&*network, &hosts, port, self.connect_timeout).await?))
     }
 }
 
@@ -108,7 +108,8 @@ impl Service<Uri> for Connector {
             let authorities = this.authorities.ok_or("no certificate authority is configured")?;
             let connector = TlsConnector::from(authorities.current());
             let name = DefaultServerNameResolver::default().resolve(&uri)?;
-            let shaking = timeout(this.patience, connector.connect(name, TokioIo::new(stream)));
+            let shaking =
+                timeout(this.connect_timeout, connector.connect(name, TokioIo::new(stream)));
             let stream = shaking.await.map_err(|_| "no TLS handshake in time")?;
             Ok(stream.map_err(|error| explain_tls_error(&error))?.into())
         })

@@ -25,7 +25,7 @@ pub const UNKNOWN_CLUSTER: HeaderValue = HeaderValue::from_static("unknown");
 /// The end of the [`RAFT_CLUSTER`] of a balancer that is not sure of the id before it.
 pub const UNCONFIRMED_SUFFIX: &[u8] = b";unconfirmed";
 
-/// The names in most messages on a trunk. Reading one of these needs no allocation.
+/// The names in most multiplexed messages. Reading one of these needs no allocation.
 pub(crate) static USUAL: [HeaderName; 12] = [
     CONSISTENCY,
     FORWARDED_FOR,

@@ -1,11 +1,12 @@
-//! A trunk: one connection between the balancer and a node that carries many requests at once.
+//! A multiplexed connection between the balancer and a node: it carries many requests at once. The
+//! route, the upgrade token and log lines call it a trunk.
 //!
 //! HTTP/1.1 carries one request at a time on a connection. With many clients, each request then
-//! costs both ends a separate write, read and wake-up, which is more than the rest of the work. On
-//! a trunk, one write carries everything that is ready. HTTP/2 does the same, but its streams take
-//! as much processor time as that saves.
+//! costs both ends a separate write, read and wake-up, which is more than the rest of the work.
+//! With multiplexing, one write carries everything that is ready. HTTP/2 does the same, but its
+//! streams take as much processor time as that saves.
 //!
-//! A trunk begins as an ordinary connection that is upgraded (RFC 9110 §7.8): `GET /v1/trunk` with
+//! It begins as an ordinary connection that is upgraded (RFC 9110 §7.8): `GET /v1/trunk` with
 //! `Upgrade: leaderboard-trunk/1`, answered with 101. Then both sides send frames:
 //!
 //! | bytes | |
@@ -18,13 +19,13 @@
 //! but for that request only. An empty frame with the number 0 is the node's farewell: it answers
 //! the requests that it has, and accepts no new ones.
 //!
-//! A trunk carries only answers that are complete when their head is sent, so no event streams. For
+//! It carries only answers that are complete when their head is sent, so no event streams. For
 //! any other answer, and for a request that it cannot parse, a node responds with 421. That means
 //! that nothing was done, and that a separate connection will do (RFC 9110 §15.5.20).
 //!
-//! Trunks are optional. Requests use separate connections if a node does not support trunks,
-//! because it is older, or has too many, and if its trunk has closed, is full, or has not answered
-//! in time.
+//! Multiplexing is optional. Requests use separate connections if a node does not support it,
+//! because it is older, or has too many such connections, and if the one to it has closed, is full,
+//! or has not answered in time.
 
 mod client;
 mod message;
@@ -42,7 +43,7 @@ pub use message::RequestHead;
 pub use server::{MuxServer, is_mux_upgrade};
 use tokio::io::{AsyncRead, AsyncReadExt as _};
 
-/// The path that opens a trunk.
+/// The path that opens a multiplexed connection.
 pub(crate) const PATH: &str = "/v1/trunk";
 
 /// The protocol of the upgrade.

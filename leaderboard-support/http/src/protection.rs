@@ -109,7 +109,7 @@ pub struct Guard {
     cors: Option<Cors>,
     tls: Option<Tls>,
     /// Tasks that follow the files; dropping this ends them.
-    _followers: JoinSet<()>,
+    _watchers: JoinSet<()>,
 }
 
 /// Why a request is refused.
@@ -128,7 +128,7 @@ pub enum Denial {
 impl Guard {
     /// Reads the files, and follows them until this is dropped. Must run inside a tokio runtime.
     pub fn open(protection: &Protection, listen: SocketAddr) -> Result<Self, ProtectionError> {
-        let mut followers = JoinSet::new();
+        let mut watchers = JoinSet::new();
         let keys = match &protection.access {
             Access::OpenOnLoopback if !listen.ip().to_canonical().is_loopback() => {
                 return Err(ProtectionError::OpenToOthers(listen));
@@ -142,20 +142,20 @@ impl Guard {
             Access::Keys(file) => {
                 let keys = Followed::open(vec![file.clone()], KeyRing::from_files)?;
                 let keys = Arc::new(keys);
-                followers.spawn(Arc::clone(&keys).follow(reload_logger("API keys")));
+                watchers.spawn(Arc::clone(&keys).follow(reload_logger("API keys")));
                 Some(keys)
             }
         };
         let tls = protection.tls.as_ref().map(Tls::open).transpose()?;
         if let Some(tls) = &tls {
-            followers.spawn(tls.files().follow(reload_logger("certificate and key for clients")));
-            followers.spawn(tls.expiry_warning_loop());
+            watchers.spawn(tls.files().follow(reload_logger("certificate and key for clients")));
+            watchers.spawn(tls.expiry_warning_loop());
         }
         let limiter = protection.rate_limit.map(RateLimiter::new);
         let client_limit = protection.connections_per_client.map(ClientLimit::new);
         let proxies = Proxies::new(protection.trusted_proxies.clone());
         let cors = Cors::new(&protection.cors_origins);
-        Ok(Self { keys, limiter, client_limit, proxies, cors, tls, _followers: followers })
+        Ok(Self { keys, limiter, client_limit, proxies, cors, tls, _watchers: watchers })
     }
 
     /// Whether clients need a key to operate the cluster.
@@ -181,14 +181,14 @@ impl Guard {
         }
     }
 
-    /// Accepts a connection, with TLS if configured, within `patience`. `None` if that fails.
+    /// Accepts a connection, with TLS if configured, within `timeout`. `None` if that fails.
     pub async fn accept(
         &self,
         stream: net::Stream,
-        patience: Duration,
+        timeout: Duration,
         stopping: &mut watch::Receiver<bool>,
     ) -> Option<Stream> {
-        tls::accept_stream(self.tls.as_ref(), stream, patience, stopping).await
+        tls::accept_stream(self.tls.as_ref(), stream, timeout, stopping).await
     }
 
     /// The scheme that clients use.

@@ -115,7 +115,7 @@ pub async fn serve<H: Handler>(
     stop.send_replace(true);
     let drained = async {
         while connections.join_next().await.is_some() {}
-        stop.closed().await; // Upgraded connections, such as trunks, hold receivers.
+        stop.closed().await; // Upgraded connections, such as multiplexed ones, hold receivers.
     };
     if timeout(limits.drain_timeout, drained).await.is_err() {
         let cut = connections.len();

@@ -18,7 +18,7 @@ pub(crate) enum JsonLayout {
     /// Rows one after another, with or without commas.
     Values,
     /// In lists, such as the pages of an API, and how many brackets are open around the current one;
-    /// `NotFound` after the last.
+    /// `None` after the last.
     Lists(Option<u32>),
 }
 
@@ -138,7 +138,7 @@ fn starts_with_row(bytes: &[u8]) -> bool {
 }
 
 /// Goes to the first row of the next list that is outside of the `open` brackets. Returns how many are
-/// open around it; `NotFound` if no list follows.
+/// open around it; `None` if no list follows.
 fn seek_next_list<R: Read>(text: &mut TextReader<R>, open: u32) -> Result<Option<u32>, RowError> {
     let (mut depth, mut is_outside) = (open, open == 0);
     let (mut is_text, mut is_escaped) = (false, false);

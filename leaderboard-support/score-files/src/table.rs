@@ -50,7 +50,7 @@ struct Record {
 }
 
 impl Table {
-    /// Finds the columns by their names or numbers. `NotFound` if they are not there.
+    /// Finds the columns by their names or numbers. `None` if they are not there.
     pub(crate) fn with_header(head: &[u8], hints: &Hints) -> Result<Option<Self>, RowError> {
         let mut unclear = None;
         for (separator, records) in separator_candidates(head, hints) {
@@ -92,7 +92,7 @@ impl Table {
         unclear.map_or(Ok(None), |(line, why)| fatal_error(line, why))
     }
 
-    /// Finds the columns by what is in them: a text and a number. `NotFound` if the text is no table.
+    /// Finds the columns by what is in them: a text and a number. `None` if the text is no table.
     pub(crate) fn without_header(head: &[u8], hints: &Hints) -> Result<Option<Self>, RowError> {
         for (separator, records) in separator_candidates(head, hints) {
             if let Some(columns) = columns_by_content(&records)? {
@@ -256,7 +256,7 @@ impl Record {
         [columns.player, columns.score].iter().all(|at| !self.cells[*at].text.is_empty())
     }
 
-    /// The column that was chosen by its number, from 0; `NotFound` if it was not, or there are fewer.
+    /// The column that was chosen by its number, from 0; `None` if it was not, or there are fewer.
     fn column_by_number(&self, chosen: Option<&String>) -> Option<usize> {
         let number = chosen?.parse::<usize>().ok()?.checked_sub(1)?;
         (number < self.cells.len()).then_some(number)

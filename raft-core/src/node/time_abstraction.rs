@@ -2,7 +2,7 @@
 //! events instead of measuring time.
 //!
 //! With time, a node would have infinitely many states, but the order of two moments matters only
-//! in a few places. [`Node::normalize_time`] moves every moment that a node remembers: either it has
+//! in a few places. [`Node::forget_time`] moves every moment that a node remembers: either it has
 //! passed, or its [`Alarm`] will ring, each alarm at its own moment. So the caller decides which
 //! alarm rings next, without moving any other, and can try every order in which alarms can ring.
 

@@ -11,7 +11,7 @@ use crate::inbox::pending::{Failure, Proposal, ReadFailure, Waiter, answer_reads
 use crate::queue::ByteSize;
 use crate::trail;
 
-/// How many bytes go into one call of [`Node::propose_queued`](raft_core::Node::propose), which accepts
+/// How many bytes go into one call of [`Node::propose`](raft_core::Node::propose), which accepts
 /// all commands or none.
 const PROPOSE_BYTES: u64 = 1 << 20;
 

@@ -183,7 +183,8 @@ impl Links {
         let own = self.identity.id;
         let mut groups = self.members.lock().unwrap_or_else(PoisonError::into_inner);
         groups.remove(&group);
-        // Without any group nothing calls `follow`, so links to former members would stay for ever.
+        // Without any group nothing calls `set_members`, so links to former members would stay for
+        // ever.
         let is_needed = |id: NodeId, link: &Link| {
             are_peers(&groups, own, id) || link.former_since.is_some() && !groups.is_empty()
         };

@@ -200,7 +200,7 @@ impl Spec {
                 self.client_request(id, opening.ok_or(none)?, true, false)
             }
             RoleKind::Follower => {
-                server.role = RoleKind::Follower; // `StepDown` is always allowed.
+                server.role = RoleKind::Follower; // Stepping down is always allowed.
                 Ok(())
             }
             RoleKind::PreCandidate => {

@@ -52,7 +52,7 @@ pub struct PowerCuts {
 pub struct PowerCut {
     /// The disk at the start of the next boot.
     pub disk: SimDisk,
-    /// The changes that survived: indexes into the result of [`SimDisk::unsynced_changes`] before the cut.
+    /// The changes that survived: indexes into the result of [`SimDisk::unsynced`] before the cut.
     pub survived: Vec<usize>,
 }
 
@@ -115,7 +115,7 @@ impl SimDisk {
     }
 
     /// A copy of this disk after a power cut. `survives` decides for each index of
-    /// [`unsynced_changes`](Self::unsynced_changes) whether that change survives.
+    /// [`unsynced`](Self::unsynced) whether that change survives.
     #[must_use]
     pub fn after_power_cut(&self, seed: u64, survives: impl FnMut(usize) -> bool) -> Self {
         let mut fork = self.state().fork(seed);
@@ -125,7 +125,7 @@ impl SimDisk {
     }
 
     /// Crash states: copies of this disk after a power loss. There is one for every subset of the
-    /// [unsynced](Self::unsynced_changes) changes, if there are at most `count_max` subsets. Otherwise
+    /// [unsynced](Self::unsynced) changes, if there are at most `count_max` subsets. Otherwise
     /// there are `count_max` copies: nothing survives, everything survives, and random subsets from
     /// this seed.
     #[doc(alias = "crash states")]
@@ -197,7 +197,7 @@ impl State {
         survives
     }
 
-    /// Cuts the power. `survives` is in the order of [`SimDisk::unsynced_changes`].
+    /// Cuts the power. `survives` is in the order of [`SimDisk::unsynced`].
     pub(super) fn cut_power(&mut self, survives: &[bool]) {
         let mut survives = survives.iter().copied();
         let mut survives = || survives.next().unwrap_or(false);

@@ -111,7 +111,7 @@ impl History {
     }
 
     /// Counts the operations by kind and by outcome. `undecided` counts the searches of the last
-    /// [`History::check_against_replay`] that ran out of budget.
+    /// [`History::check`] that ran out of budget.
     #[must_use]
     pub fn stats(&self) -> BTreeMap<&'static str, u64> {
         let shared = self.shared.borrow();

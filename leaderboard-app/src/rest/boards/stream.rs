@@ -89,8 +89,8 @@ pub(crate) async fn stream(api: Arc<Api>, request: Request) -> Result<Response, 
         )
         .await;
     }
-    let follower = Subscriber::new(feed, steps, had, SubscriberGuard::new(place));
-    let mut response = Response::new(follower.into_body());
+    let subscriber = Subscriber::new(feed, steps, had, SubscriberGuard::new(place));
+    let mut response = Response::new(subscriber.into_body());
     let headers = response.headers_mut();
     headers.insert(CONTENT_TYPE, EVENTS);
     headers.insert(X_ACCEL_BUFFERING, HeaderValue::from_static("no"));

@@ -1,5 +1,5 @@
-//! Exports and backups: files that a thread writes as fast as the client reads. Each keeps its
-//! version of the data in memory, so their number and their time are limited.
+//! Exports and backups: files that a thread writes as fast as the client reads (backpressure). Each
+//! keeps its version of the data in memory, so their number and their time are limited.
 
 use std::io::{self, Write};
 use std::sync::Arc;

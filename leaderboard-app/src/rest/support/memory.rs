@@ -226,7 +226,7 @@ pub(crate) async fn admit<'a>(
     {
         return admitted(0);
     }
-    // A node that lags would miss players, deletions, and an earlier try of this write.
+    // A node that lags would miss players, deletions, and an earlier attempt of this write.
     let (growth, footprint) = {
         let state = read(Consistency::Linearizable).await?;
         if key.is_some_and(|key| state.keys().knows(key)) {

@@ -359,7 +359,7 @@ mod tests {
         assert_eq!(sent.unwrap_err().kind(), io::ErrorKind::TimedOut);
     }
 
-    /// Trunks need this: their frames are not HTTP.
+    /// Multiplexed connections need this: their frames are not HTTP.
     #[tokio::test]
     async fn upgraded_connection_bypasses_framing_checks() {
         let head = b"GET / HTTP/1.1\r\nHost: a\r\n\r\n";

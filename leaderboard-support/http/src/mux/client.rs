@@ -1,4 +1,4 @@
-//! The balancer's end of a trunk.
+//! The balancer's end of a multiplexed connection.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -32,7 +32,7 @@ pub enum MuxError {
     Broken(String),
 }
 
-/// An open trunk. Dropping it closes the connection.
+/// An open multiplexed connection, which closes when this is dropped.
 #[derive(Debug)]
 pub struct MuxClient {
     calls: Arc<Dispatcher>,
@@ -52,13 +52,13 @@ struct Dispatcher {
 struct PendingRequests {
     last: u64,
     answers: BTreeMap<u64, oneshot::Sender<Response<Bytes>>>,
-    /// The trunk accepts no new requests.
+    /// The connection accepts no new requests.
     closed: bool,
 }
 
 impl MuxClient {
-    /// Opens a trunk to the node at `address`, with this key if there is one. Returns `None` if the
-    /// node does not support trunks.
+    /// Opens a multiplexed connection to the node at `address`, with this key if there is one.
+    /// Returns `None` if the node does not support multiplexing.
     pub async fn open(
         connector: &Connector,
         address: &NodeAddress,
@@ -110,7 +110,7 @@ impl MuxClient {
         Self { calls, host, _tasks: tasks }
     }
 
-    /// Whether the trunk accepts no new requests.
+    /// Whether the connection accepts no new requests.
     pub fn is_closed(&self) -> bool {
         self.calls.lock_pending().closed
     }
@@ -215,7 +215,7 @@ impl Dispatcher {
 }
 
 /// Upgrades a connection; returns the bytes after the response, or `None` without support for
-/// trunks.
+/// multiplexed connections.
 async fn upgrade(
     stream: &mut TokioIo<HttpConnection>,
     host: &HeaderValue,

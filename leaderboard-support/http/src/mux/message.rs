@@ -1,4 +1,5 @@
-//! HTTP/1.1 messages in the frames of a trunk (RFC 9112 §2.1), read by the parser of hyper.
+//! HTTP/1.1 messages in the frames of a multiplexed connection (RFC 9112 §2.1), read by the parser
+//! of hyper.
 
 use std::mem::MaybeUninit;
 

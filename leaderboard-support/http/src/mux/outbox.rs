@@ -1,4 +1,5 @@
-//! The outbox of a trunk: any task can add frames, and one write takes many of them.
+//! The outbox of a multiplexed connection: any task can add frames, and one write takes many of
+//! them.
 
 use std::pin::Pin;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -13,7 +14,8 @@ use tokio::time::timeout;
 
 use super::PREFIX_BYTES;
 
-/// When this many bytes wait, requests use another connection, and a node stops reading requests.
+/// Backpressure: when this many bytes wait, requests use another connection, and a node stops
+/// reading requests.
 const WAITING_BYTES_MAX: usize = 4 << 20;
 
 /// A buffer that has grown beyond this is not kept.

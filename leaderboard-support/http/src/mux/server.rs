@@ -1,4 +1,4 @@
-//! The node's end of trunks.
+//! The node's end of multiplexed connections.
 
 use std::future::Future;
 use std::io;
@@ -24,12 +24,13 @@ use super::{FrameReader, GOAWAY, PATH, PROTOCOL};
 use crate::body::{Body, Response};
 use crate::headers::FORWARDED_FOR;
 
-/// Maximum number of trunks: one for each balancer, and some that are about to end.
-const TRUNKS_MAX: usize = 32;
+/// Maximum number of multiplexed connections: one for each balancer, and some that are about to
+/// end.
+const CONNECTIONS_MAX: usize = 32;
 
-/// Maximum size of all requests in progress on all trunks, until their answers are written, in KiB.
-/// When it is reached, reads need separate connections. For a write the node stops reading, and TCP
-/// makes the balancers wait.
+/// Backpressure: the maximum size of all multiplexed requests in progress, until their answers are
+/// written, in KiB. When it is reached, reads need separate connections. For a write the node stops
+/// reading, and TCP makes the balancers wait.
 pub(super) const BUDGET_KIB: usize = 128 << 10;
 
 /// The cost of a request in addition to its bytes, in KiB: a write has a short answer, anything
@@ -43,8 +44,8 @@ const ANSWER_BYTES_MAX: usize = 1 << 20;
 /// How long the node waits for another request after its farewell.
 const GOAWAY_GRACE: Duration = Duration::from_secs(1);
 
-/// Whether this request asks for a trunk. A request that has come through another proxy gets none,
-/// because the proxy's clients could then bypass its rules.
+/// Whether this request asks for a multiplexed connection. A request that has come through another
+/// proxy gets none, because the proxy's clients could then bypass its rules.
 pub fn is_mux_upgrade<B>(request: &Request<B>) -> bool {
     let headers = request.headers();
     let is_upgrade = |value: &HeaderValue| value.as_bytes().eq_ignore_ascii_case(b"upgrade");
@@ -58,13 +59,13 @@ pub fn is_mux_upgrade<B>(request: &Request<B>) -> bool {
 /// A response that is being made.
 type ResponseFuture = Pin<Box<dyn Future<Output = Response> + Send>>;
 
-/// Answers the requests on trunks.
+/// Answers multiplexed requests.
 #[derive(Clone)]
 pub struct MuxServer {
     answer: Arc<dyn Fn(Request<Body>, IpAddr) -> ResponseFuture + Send + Sync>,
     /// Turns true when the node stops; the sender notices when all receivers are dropped.
     stopping: watch::Receiver<bool>,
-    /// The node closes a trunk after this time without requests.
+    /// The node closes a multiplexed connection after this time without requests.
     idle_max: Duration,
     places: Arc<Semaphore>,
     budget: Arc<Semaphore>,
@@ -86,12 +87,13 @@ impl MuxServer {
             }),
             stopping,
             idle_max,
-            places: Arc::new(Semaphore::new(TRUNKS_MAX)),
+            places: Arc::new(Semaphore::new(CONNECTIONS_MAX)),
             budget: Arc::new(Semaphore::new(BUDGET_KIB)),
         }
     }
 
-    /// Accepts a trunk from `peer`, if there are not too many; `held` is kept until the trunk ends.
+    /// Accepts a multiplexed connection from `peer`, if there are not too many; `held` is kept
+    /// until it ends.
     pub fn accept<B>(
         &self,
         request: &mut Request<B>,
@@ -103,10 +105,10 @@ impl MuxServer {
             *response.status_mut() = StatusCode::SERVICE_UNAVAILABLE;
             return response;
         };
-        let (trunk_server, upgrade) = (self.clone(), hyper::upgrade::on(request));
+        let (mux_server, upgrade) = (self.clone(), hyper::upgrade::on(request));
         tokio::spawn(async move {
             let served = match upgrade.await {
-                Ok(connection) => trunk_server.serve(TokioIo::new(connection), peer).await,
+                Ok(connection) => mux_server.serve(TokioIo::new(connection), peer).await,
                 Err(error) => Err(io::Error::other(error)),
             };
             if let Err(error) = served {
@@ -129,7 +131,7 @@ impl MuxServer {
         let (read, write) = tokio::io::split(connection);
         let outbox = Arc::new(Outbox::default());
         let writing = Arc::clone(&outbox);
-        // If the balancer does not read its answers, the writer ends, and the trunk with it.
+        // If the balancer does not read its answers, the writer ends, and the connection with it.
         let mut writer = tokio::spawn(async move { writing.write_to(write).await });
         let mut tasks = JoinSet::new();
         let read = tokio::select! {
@@ -157,13 +159,13 @@ impl MuxServer {
         let mut said_farewell = false;
         loop {
             outbox.wait_for_capacity().await;
-            let patience = if said_farewell { GOAWAY_GRACE } else { self.idle_max };
+            let idle_timeout = if said_farewell { GOAWAY_GRACE } else { self.idle_max };
             // One read brings many frames, and only the wait for it needs a timer.
             let frame = match frames.take_buffered() {
                 Ok(None) => tokio::select! {
                     biased;
                     _ = self.stopping.wait_for(|stopping| *stopping), if !said_farewell => None,
-                    frame = timeout(patience, frames.next()) => frame.ok(),
+                    frame = timeout(idle_timeout, frames.next()) => frame.ok(),
                 },
                 taken => Some(taken),
             };
@@ -227,7 +229,7 @@ impl MuxServer {
                 Body::Full(bytes) => bytes,
                 Body::Streamed(body) => body.collect().await.ok()?.to_bytes(),
             };
-            // Only requests that may be sent again come over a trunk, so also those that are not
+            // Only requests that may be sent again are multiplexed, so also those that are not
             // safe.
             if body.len() > ANSWER_BYTES_MAX {
                 return Some(BufferedResponse::misdirected());

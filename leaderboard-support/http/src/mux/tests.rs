@@ -1,4 +1,4 @@
-//! A trunk gives each request its own answer, or reports that there is none.
+//! A multiplexed connection gives each request its own answer, or reports that there is none.
 
 use std::convert::Infallible;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -35,24 +35,24 @@ struct Node {
 }
 
 impl Node {
-    async fn start(knows_trunks: bool) -> Self {
-        Self::start_with(knows_trunks, &Protection::default()).await
+    async fn start(supports_mux: bool) -> Self {
+        Self::start_with(supports_mux, &Protection::default()).await
     }
 
-    async fn start_with(knows_trunks: bool, protection: &Protection) -> Self {
+    async fn start_with(supports_mux: bool, protection: &Protection) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let guard = Guard::open(protection, address).unwrap();
         let (stop, mut stopping) = watch::channel(false);
         tokio::spawn(async move {
-            let trunk_server = MuxServer::new(handle_request, TEST_TIMEOUT, stopping.clone());
+            let mux_server = MuxServer::new(handle_request, TEST_TIMEOUT, stopping.clone());
             while let Ok((stream, _)) = listener.accept().await {
                 let stream =
                     guard.accept(stream.into(), TEST_TIMEOUT, &mut stopping).await.unwrap();
-                let trunk_server = trunk_server.clone();
+                let mux_server = mux_server.clone();
                 let service = service_fn(move |mut request| {
-                    let wanted = knows_trunks && is_mux_upgrade(&request);
-                    let accepted = wanted.then(|| trunk_server.accept(&mut request, HERE, ()));
+                    let wanted = supports_mux && is_mux_upgrade(&request);
+                    let accepted = wanted.then(|| mux_server.accept(&mut request, HERE, ()));
                     async move { Ok::<_, Infallible>(accepted.unwrap_or_default()) }
                 });
                 let serving = http1::Builder::new().serve_connection(TokioIo::new(stream), service);
@@ -63,7 +63,7 @@ impl Node {
     }
 
     async fn connect_mux(&self) -> MuxClient {
-        open_mux(self.address).await.unwrap().expect("it knows trunks")
+        open_mux(self.address).await.unwrap().expect("it supports multiplexing")
     }
 }
 
@@ -86,7 +86,7 @@ async fn handle_request(request: Request<Body>, _peer: IpAddr) -> Response<Body>
 }
 
 async fn send_request(
-    trunk: &MuxClient,
+    mux: &MuxClient,
     path: &'static str,
     body: &[u8],
 ) -> Result<Response<Bytes>, MuxError> {
@@ -96,21 +96,21 @@ async fn send_request(
         headers: &HeaderMap::new(),
         instead: None,
     };
-    timeout(TEST_TIMEOUT, trunk.request(&head, body)).await.expect("an answer in time")
+    timeout(TEST_TIMEOUT, mux.request(&head, body)).await.expect("an answer in time")
 }
 
 #[tokio::test]
 async fn concurrent_requests_get_matching_responses() {
     let node = Node::start(true).await;
-    let trunk = std::sync::Arc::new(node.connect_mux().await);
+    let mux = std::sync::Arc::new(node.connect_mux().await);
     let mut asking = tokio::task::JoinSet::new();
     for number in 0..500 {
-        let trunk = std::sync::Arc::clone(&trunk);
+        let mux = std::sync::Arc::clone(&mux);
         asking.spawn(async move {
             // The first requests are answered last.
             let path = if number % 3 == 0 { "/late" } else { "/" };
             let body = format!("question {number}");
-            let answer = send_request(&trunk, path, body.as_bytes()).await.unwrap();
+            let answer = send_request(&mux, path, body.as_bytes()).await.unwrap();
             assert_eq!((answer.status(), answer.body()), (StatusCode::CREATED, &Bytes::from(body)));
             assert_eq!(answer.headers()["x-echo"], "yes");
         });
@@ -129,11 +129,13 @@ async fn large_messages_over_tls_are_flushed() {
     let authorities = Authorities::open(&directory.path().join("ca.pem")).unwrap();
     let address = format!("https://{}", node.address).parse().unwrap();
     let connector = Connector::new(TEST_TIMEOUT, Some(authorities));
-    let trunk =
-        MuxClient::open(&connector, &address, None).await.unwrap().expect("it knows trunks");
+    let mux = MuxClient::open(&connector, &address, None)
+        .await
+        .unwrap()
+        .expect("it supports multiplexing");
     let body = vec![b'x'; 300_000];
     for _ in 0..20 {
-        let questions = [&body[..], b"short", &body].map(|body| send_request(&trunk, "/", body));
+        let questions = [&body[..], b"short", &body].map(|body| send_request(&mux, "/", body));
         let [first, short, last] = questions;
         let (first, short, last) = tokio::join!(first, short, last);
         assert_eq!([first, short, last].map(|it| it.unwrap().body().len()), [300_000, 5, 300_000]);
@@ -150,58 +152,58 @@ async fn open_returns_none_without_mux_support() {
 #[tokio::test]
 async fn reads_over_memory_budget_need_separate_connection() {
     let node = Node::start(true).await;
-    let trunk = std::sync::Arc::new(node.connect_mux().await);
+    let mux = std::sync::Arc::new(node.connect_mux().await);
     let mut waiting = tokio::task::JoinSet::new();
     for _ in 0..BUDGET_KIB / READ_KIB + 1 {
-        let trunk = std::sync::Arc::clone(&trunk);
-        waiting.spawn(async move { send_request(&trunk, "/never", b"").await });
+        let mux = std::sync::Arc::clone(&mux);
+        waiting.spawn(async move { send_request(&mux, "/never", b"").await });
     }
     let refused = waiting.join_next().await.expect("one too many").unwrap();
     assert!(matches!(refused, Err(MuxError::UseSeparate)));
-    assert!(matches!(send_request(&trunk, "/", b"").await, Err(MuxError::UseSeparate)));
+    assert!(matches!(send_request(&mux, "/", b"").await, Err(MuxError::UseSeparate)));
 }
 
 #[tokio::test]
 async fn large_or_streamed_response_needs_separate_connection() {
     let node = Node::start(true).await;
-    let trunk = node.connect_mux().await;
+    let mux = node.connect_mux().await;
     for body in [&b""[..], b"a read with a body"] {
-        assert!(matches!(send_request(&trunk, "/long", body).await, Err(MuxError::UseSeparate)));
+        assert!(matches!(send_request(&mux, "/long", body).await, Err(MuxError::UseSeparate)));
     }
-    assert!(matches!(send_request(&trunk, "/events", b"").await, Err(MuxError::UseSeparate)));
-    assert!(send_request(&trunk, "/", b"").await.is_ok(), "the others do not notice");
+    assert!(matches!(send_request(&mux, "/events", b"").await, Err(MuxError::UseSeparate)));
+    assert!(send_request(&mux, "/", b"").await.is_ok(), "the others do not notice");
 }
 
 #[tokio::test]
 async fn stopping_node_drains_and_rejects_new_requests() {
     let node = Node::start(true).await;
-    let trunk = node.connect_mux().await;
-    let late = send_request(&trunk, "/late", b"late");
+    let mux = node.connect_mux().await;
+    let late = send_request(&mux, "/late", b"late");
     let stopping = async {
         tokio::time::sleep(Duration::from_millis(20)).await;
         node.stop.send_replace(true);
     };
     let (answer, ()) = tokio::join!(late, stopping);
     assert_eq!(answer.unwrap().body(), "late");
-    assert!(trunk.is_closed());
-    assert!(matches!(send_request(&trunk, "/", b"").await, Err(MuxError::UseSeparate)));
+    assert!(mux.is_closed());
+    assert!(matches!(send_request(&mux, "/", b"").await, Err(MuxError::UseSeparate)));
 }
 
 #[tokio::test]
 async fn handler_panic_fails_only_its_request() {
     let node = Node::start(true).await;
-    let trunk = node.connect_mux().await;
+    let mux = node.connect_mux().await;
     let (panicked, late) =
-        tokio::join!(send_request(&trunk, "/panic", b""), send_request(&trunk, "/late", b"late"));
+        tokio::join!(send_request(&mux, "/panic", b""), send_request(&mux, "/late", b"late"));
     assert!(matches!(panicked, Err(MuxError::Broken(_))), "{panicked:?}");
     assert_eq!(late.unwrap().body(), "late");
-    assert!(!trunk.is_closed());
+    assert!(!mux.is_closed());
 }
 
 #[tokio::test]
 async fn unparsable_request_falls_back_without_affecting_others() {
     let node = Node::start(true).await;
-    let trunk = node.connect_mux().await;
+    let mux = node.connect_mux().await;
     let mut headers = HeaderMap::new();
     for number in 0..200 {
         let name: HeaderName = format!("x-{number}").parse().unwrap();
@@ -211,7 +213,7 @@ async fn unparsable_request_falls_back_without_affecting_others() {
     let head =
         RequestHead { method: &Method::GET, target: &target, headers: &headers, instead: None };
     let (refused, late) =
-        tokio::join!(trunk.request(&head, b""), send_request(&trunk, "/late", b"late"));
+        tokio::join!(mux.request(&head, b""), send_request(&mux, "/late", b"late"));
     assert!(matches!(refused, Err(MuxError::UseSeparate)), "{refused:?}");
     assert_eq!(late.unwrap().body(), "late");
 }
@@ -231,10 +233,10 @@ async fn broken_connection_fails_pending_requests() {
         }
     };
     let asked = async {
-        let trunk = open_mux(address).await.unwrap().expect("it knows trunks");
-        let lost = send_request(&trunk, "/", b"question").await;
+        let mux = open_mux(address).await.unwrap().expect("it supports multiplexing");
+        let lost = send_request(&mux, "/", b"question").await;
         assert!(matches!(lost, Err(MuxError::Broken(_))), "{lost:?}");
-        assert!(trunk.is_closed());
+        assert!(mux.is_closed());
     };
     tokio::join!(node, asked);
 }
@@ -244,20 +246,20 @@ async fn idle_mux_is_closed() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     let (_stop, stopping) = watch::channel(false);
-    let trunk_server = MuxServer::new(handle_request, Duration::from_millis(50), stopping);
+    let mux_server = MuxServer::new(handle_request, Duration::from_millis(50), stopping);
     let serving = async {
         let (stream, _) = listener.accept().await.unwrap();
         let service = service_fn(|mut request| {
-            let accepted = trunk_server.accept(&mut request, HERE, ());
+            let accepted = mux_server.accept(&mut request, HERE, ());
             async move { Ok::<_, Infallible>(accepted) }
         });
         let serving = http1::Builder::new().serve_connection(TokioIo::new(stream), service);
         serving.with_upgrades().await.unwrap();
     };
-    let (trunk, ()) = tokio::join!(open_mux(address), serving);
-    let trunk = trunk.unwrap().expect("it knows trunks");
+    let (mux, ()) = tokio::join!(open_mux(address), serving);
+    let mux = mux.unwrap().expect("it supports multiplexing");
     let closed = async {
-        while !trunk.is_closed() {
+        while !mux.is_closed() {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
@@ -267,18 +269,18 @@ async fn idle_mux_is_closed() {
 #[tokio::test]
 async fn cancelled_request_is_unregistered() {
     let node = Node::start(true).await;
-    let trunk = node.connect_mux().await;
+    let mux = node.connect_mux().await;
     let head = RequestHead {
         method: &Method::GET,
         target: &PathAndQuery::from_static("/late"),
         headers: &HeaderMap::new(),
         instead: None,
     };
-    let given_up = timeout(Duration::from_millis(10), trunk.request(&head, b"")).await;
+    let given_up = timeout(Duration::from_millis(10), mux.request(&head, b"")).await;
     assert!(given_up.is_err());
-    assert_eq!(trunk.pending_count(), 0);
+    assert_eq!(mux.pending_count(), 0);
     // The late answer is dropped, and the next request gets its own.
-    assert_eq!(send_request(&trunk, "/late", b"mine").await.unwrap().body(), "mine");
+    assert_eq!(send_request(&mux, "/late", b"mine").await.unwrap().body(), "mine");
 }
 
 #[tokio::test]

@@ -161,7 +161,7 @@ impl<'d> Operation<'d> {
         .with_body_errors()
     }
 
-    /// An operator's request. It has no idempotency key: see `operations`.
+    /// An operator's request. It has no idempotency key: see the node's `rest::admin::operations`.
     pub fn admin_request(mut self) -> Self {
         self.add_shared_params(&["Request-Timeout"]);
         self.error_codes(&[

@@ -114,12 +114,12 @@ impl Tls {
 pub(super) async fn accept_stream(
     tls: Option<&Tls>,
     stream: net::Stream,
-    patience: Duration,
+    handshake_timeout: Duration,
     stopping: &mut watch::Receiver<bool>,
 ) -> Option<Stream> {
     let Some(tls) = tls else { return Some(Either::Left(stream)) };
     let accepted = tokio::select! {
-        accepted = timeout(patience, tls.accept(stream)) => accepted.ok()?,
+        accepted = timeout(handshake_timeout, tls.accept(stream)) => accepted.ok()?,
         _ = stopping.wait_for(|stopping| *stopping) => return None,
     };
     accepted.inspect_err(|why| tracing::debug!(target: "leaderboard_app::protection::tls", %why, "no TLS with a client")).ok()

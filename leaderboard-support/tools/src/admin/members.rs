@@ -121,7 +121,7 @@ const LOOK_TIMEOUT: Duration = Duration::from_secs(1);
 const PAUSE: Duration = Duration::from_millis(500);
 
 /// How often a removal is tried while other changes come between.
-const REMOVAL_TRIES: u32 = 3;
+const REMOVAL_ATTEMPTS: u32 = 3;
 
 async fn list(client: &Client, output: Output) -> Result<(), Failure> {
     let (mut view, mut said) = client.fetch_leader_view().await?;
@@ -366,7 +366,7 @@ async fn remove(client: &Client, id: u64) -> Result<(), Failure> {
     let path = format!("/v1/cluster/members/{id}");
     let code_is =
         |error: &RequestError, code| matches!(error, RequestError::Refused(it) if it.code == code);
-    for tries_left in (0..REMOVAL_TRIES).rev() {
+    for attempts_left in (0..REMOVAL_ATTEMPTS).rev() {
         // A request that arrives after this command has ended must not remove a replacement. Only
         // the leader is sure to have the last change.
         let body = view.is_leader().then(|| json!({ "as_of": view.last_index }));
@@ -378,7 +378,7 @@ async fn remove(client: &Client, id: u64) -> Result<(), Failure> {
         }
         match removed {
             Ok(_) => break,
-            Err(error) if tries_left > 0 && code_is(&error, "change_in_progress") => {
+            Err(error) if attempts_left > 0 && code_is(&error, "change_in_progress") => {
                 tokio::time::sleep(PAUSE).await;
                 view = client.fetch_leader_view().await?.0;
             }

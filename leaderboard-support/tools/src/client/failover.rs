@@ -106,7 +106,8 @@ impl Client {
         let body = body.map(|body| Bytes::from(body.to_string()));
         let policy = RetryPolicy::UntilAnswered;
         let begin = Instant::now();
-        // A later refusal without effect says nothing about an earlier try whose answer was lost.
+        // A later refusal without effect says nothing about an earlier attempt whose answer was
+        // lost.
         let unknown = Cell::new(false);
         loop {
             let asked = self.try_endpoints(policy, |endpoint, limit| {
@@ -152,10 +153,10 @@ impl Client {
         limit: Duration,
     ) -> Result<Value, RequestError> {
         let operated =
-            self.try_endpoints(RetryPolicy::UntilAccepted, |endpoint, patience| async move {
+            self.try_endpoints(RetryPolicy::UntilAccepted, |endpoint, probe_timeout| async move {
                 // A node that hangs must not get the request, because it could not be repeated elsewhere.
                 match self
-                    .request_json(endpoint, &Method::GET, "/livez", None, None, patience)
+                    .request_json(endpoint, &Method::GET, "/livez", None, None, probe_timeout)
                     .await
                 {
                     Err(RequestError::Broken(why) | RequestError::NotSent(why)) => {

@@ -1,8 +1,8 @@
 //! `leaderboard import`: submits the scores of a file, each row once.
 //!
 //! The rows go in batches. The idempotency key of a batch is a hash of the board, the file, and all
-//! rows up to the end of the batch, so that a repeated import sends the same keys. The file of `unfinished` says which
-//! batches need not be sent again.
+//! rows up to the end of the batch, so that a repeated import sends the same keys. The `checkpoint`
+//! file says which batches need not be sent again.
 
 use std::fs::{self, File};
 use std::io::{self, IsTerminal as _, Read};

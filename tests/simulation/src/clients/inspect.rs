@@ -21,7 +21,7 @@ impl History {
     /// ticks.
     ///
     /// # Errors
-    /// If a read gets no answer. Only [`History::check_against_replay`] judges the answers.
+    /// If a read gets no answer. Only [`History::check`] judges the answers.
     pub async fn read_all(&self, endpoint: &str, during: Option<(u64, u64)>) -> Result<(), String> {
         let mut reads = vec![(BoardId::Probe, Action::ReadPlayer(None, 0))];
         for &board in self.boards {

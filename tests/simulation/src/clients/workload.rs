@@ -179,7 +179,7 @@ impl Client {
                 Attempt::NotApplied { may_retry } if !is_in_doubt => {
                     self.history.record_not_applied(number);
                     self.back_off().await;
-                    // Only a write that is not sent again shows whether `record_not_applied` is final.
+                    // Only a write that is not sent again shows whether `not_applied` is final.
                     if !may_retry || self.stop.get() || self.rng.bool() {
                         return None;
                     }

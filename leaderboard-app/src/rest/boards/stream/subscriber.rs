@@ -1,5 +1,5 @@
-//! A follower: one client of a ranking. It stores only which step the client received last. The
-//! next message is looked up when the client can receive it.
+//! A subscriber: one client of a ranking. It stores only which step the client received last. The
+//! next message is looked up when the client can receive it: backpressure, without a queue.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -50,7 +50,7 @@ impl Subscriber {
     /// Waits for the next message; `None` at the end.
     async fn next_message(mut self) -> Option<(Bytes, Self)> {
         while !self.is_over {
-            // The feed lives as long as this follower, so there is always another step.
+            // The feed lives as long as this subscriber, so there is always another step.
             self.steps.changed().await.ok()?;
             let step = Arc::clone(&self.steps.borrow_and_update());
             self.is_over = step.is_last;

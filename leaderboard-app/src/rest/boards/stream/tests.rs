@@ -61,7 +61,7 @@ impl TestNode {
         rows(&TopList::from_scores(origin, scores, 100))
     }
 
-    /// A follower of the board, and its feed.
+    /// A subscriber of the board, and its feed.
     fn subscribe(&self, had: ResumePoint) -> (Body, Arc<Feed>) {
         let (feed, steps) =
             self.streams.subscribe(subscription(), &self.raft.read_stale()).unwrap();
