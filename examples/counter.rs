@@ -1,7 +1,7 @@
 //! The smallest replicated state machine: a counter on three nodes, all in this process, each with
 //! its own log. One of them is stopped and restarted. `cargo run --example counter`
 //!
-//! In production each node is a separate process: see the README of `raft-grpc`.
+//! In production each node is a separate process: see `docs/library.md`.
 
 use std::error::Error;
 use std::io::Read;

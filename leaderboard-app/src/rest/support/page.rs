@@ -42,7 +42,7 @@ pub(crate) fn describe(document: &mut Document) {
         ("/docs", HTML, "reference", "This reference, for people"),
         ("/openapi.json", "application/json", "openapi", "This reference, as OpenAPI"),
         ("/docs/errors.md", MARKDOWN, "docsErrors", "Errors"),
-        ("/docs/freshness.md", MARKDOWN, "docsFreshness", "How recent a read is"),
+        ("/docs/freshness.md", MARKDOWN, "docsFreshness", "Read consistency"),
         ("/docs/protection.md", MARKDOWN, "docsProtection", "Security"),
         ("/docs/stream.md", MARKDOWN, "docsStream", "Event streams"),
     ] {
