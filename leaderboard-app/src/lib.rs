@@ -50,7 +50,7 @@ pub mod protection {
 
 /// Boards and their seasons.
 pub mod board {
-    pub use leaderboard_app_state::board::{Board, Season, SeasonKind, Submission};
+    pub use leaderboard_app_state::board::{Board, Seal, Season, SeasonKind, Submission};
 }
 /// Commands that change boards and players.
 pub mod change {
@@ -87,6 +87,8 @@ pub mod reply {
 }
 /// The rules of a board.
 pub mod rules {
+    pub use leaderboard_app_state::calendar::WeekStart;
+    pub use leaderboard_app_state::extra_rules::{ExtraRules, ScoreFormat};
     pub use leaderboard_app_state::rules::{
         Bounds, METADATA_BYTES_MAX, Operator, Order, Ranking, Rules, RulesChange, SEASONS_KEPT_MAX,
         SeasonName, SeasonNameError, Windows,

@@ -28,9 +28,9 @@ pub(crate) fn http_address(note: &str) -> Option<&str> {
     address.filter(|address| !address.is_empty())
 }
 
-/// Adds to the note of this node that it knows version 4 of commands.
+/// Adds to the note of this node that it knows version 5 of commands.
 pub(crate) fn with_command_version(note: &str) -> String {
-    format!("{note} {COMMANDS}4").trim_start().to_owned()
+    format!("{note} {COMMANDS}5").trim_start().to_owned()
 }
 
 /// The newest version of commands that the node with this note knows.
@@ -107,7 +107,7 @@ mod tests {
             assert_eq!(http_address(note), None, "{note}");
             assert_eq!(
                 (command_version(note), command_version(&with_command_version(note))),
-                (1, 4),
+                (1, 5),
                 "{note}"
             );
         }

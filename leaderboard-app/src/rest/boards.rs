@@ -1,6 +1,6 @@
 //! Boards: `/v1/boards` and everything below it, and players on all of them.
 //!
-//! This module handles the boards themselves; `scores` adds scores; `corrections` sets scores, and
+//! This module handles the boards themselves, `seasons` their seasons and `bans` the bans; `scores` adds scores; `corrections` sets scores, and
 //! renames and removes players; `rankings`, `ranges`, `players` and `distribution` read rankings;
 //! `import` and `export` take and give files.
 
@@ -11,16 +11,18 @@ use http::{HeaderMap, StatusCode};
 use leaderboard_app_http::body::{Request, Response};
 use leaderboard_app_http::openapi::Document;
 use leaderboard_app_http::routes;
-use leaderboard_app_state::board::{Board, Season, SeasonKind};
+use leaderboard_app_state::board::Board;
 use leaderboard_app_state::calendar::Window;
+use leaderboard_app_state::extra_rules::{ExtraRules, ExtraRulesChange};
 use leaderboard_app_state::leaderboard::Leaderboard;
+use leaderboard_app_state::log::admin::AdminChange;
 use leaderboard_app_state::log::change::{Change, Presence};
 use leaderboard_app_state::reply::{Outcome, Refusal};
 use leaderboard_app_state::rules::{Rules, RulesChange, Windows};
 use leaderboard_app_state::types::BoardId;
 use percent_encoding::utf8_percent_encode;
-use raft_grpc::Timestamp;
 use schemars::JsonSchema;
+use seasons::EffectsJson;
 use serde::Serialize;
 use serde_json::json;
 
@@ -30,8 +32,9 @@ use super::support::problem::{Code, Problem};
 use super::support::read::{PARAMETER, ReadOptions};
 use super::support::response::json;
 use super::support::router::Routes;
-use super::support::{path, write};
+use super::support::{memory, path, write};
 
+mod bans;
 mod corrections;
 pub(crate) mod cursor;
 mod distribution;
@@ -43,6 +46,7 @@ mod ranges;
 pub(crate) mod rankings;
 mod rules;
 mod scores;
+mod seasons;
 pub(crate) mod stream;
 mod view;
 pub(crate) mod votes;
@@ -64,7 +68,11 @@ pub(super) fn routes(routes: Routes) -> Routes {
         .route(&routes::SET_BOARD, put_board)
         .route(&routes::CHANGE_BOARD, patch_board)
         .route(&routes::DELETE_BOARD, delete_board)
-        .route(&routes::LIST_SEASONS, list_seasons)
+        .route(&routes::LIST_SEASONS, seasons::list_seasons)
+        .route(&routes::CHANGE_SEASON, seasons::change_season)
+        .route(&routes::LIST_BANS, bans::list_bans)
+        .route(&routes::BAN, bans::ban)
+        .route(&routes::UNBAN, bans::unban)
         .route(&routes::SUBMIT_SCORES, scores::submit)
         .route(&routes::IMPORT, import::import)
         .route(&routes::EXPORT, export::export)
@@ -88,6 +96,8 @@ struct BoardJson<'a> {
     board: &'a str,
     #[serde(flatten)]
     rules: &'a Rules,
+    #[serde(flatten)]
+    extra_rules: ExtraRules,
     /// The number of players in the ranking of all time.
     players: u64,
     /// The log index of the entry that created the board.
@@ -99,6 +109,7 @@ impl<'a> From<Board<'a>> for BoardJson<'a> {
         Self {
             board: board.id().as_str(),
             rules: board.rules(),
+            extra_rules: board.extra_rules(),
             players: board.all_time().len(),
             created_index: board.created().0,
         }
@@ -164,6 +175,8 @@ struct Set<'a> {
     board: &'a str,
     /// Whether the board is new.
     created: bool,
+    #[serde(flatten)]
+    effects: EffectsJson<'a>,
 }
 
 /// `PUT /v1/boards/{board}`: creates the board, or replaces all of its rules.
@@ -178,7 +191,7 @@ async fn put_board(api: Arc<Api>, request: Request) -> Result<Response, Problem>
     let of_votes = board == BoardId::default();
     let default = if of_votes { Rules::of_votes() } else { Rules::default() };
     let rules = RulesChange::from(&rules::read(&mut params)?.applied_to(&default));
-    set_board(&api, &writing, &board, presence, rules).await
+    set_board(&api, &writing, &board, presence, rules, rules::read_extra(&mut params)?).await
 }
 
 /// Whether the request has the header `If-None-Match: *`.
@@ -200,7 +213,8 @@ async fn patch_board(api: Arc<Api>, request: Request) -> Result<Response, Proble
     let (mut params, writing) =
         WriteOptions::parse(request, rules::NAMES, api.request_timeout).await?;
     let rules = rules::read(&mut params)?;
-    set_board(&api, &writing, &board, Presence::Present, rules).await
+    set_board(&api, &writing, &board, Presence::Present, rules, rules::read_extra(&mut params)?)
+        .await
 }
 
 /// Whether the board is new, and there are as many boards as this node allows. Nodes may have
@@ -216,6 +230,7 @@ async fn set_board(
     board: &BoardId,
     presence: Presence,
     rules: RulesChange,
+    extra: ExtraRulesChange,
 ) -> Result<Response, Problem> {
     let (is_new, is_too_many) = match presence {
         Presence::Present => (false, false),
@@ -235,7 +250,7 @@ async fn set_board(
             format!("The name of the new board {why}."),
         ));
     }
-    let change = Change::SetBoard { board: board.as_str(), presence, rules };
+    let change = Change::SetBoard { board: board.as_str(), presence, rules: rules.clone() };
     let veto = is_too_many.then(|| {
         let refusal = Refusal::TooManyBoards;
         write::Veto {
@@ -243,13 +258,29 @@ async fn set_board(
             problem: write::refusal_to_problem(Outcome::Refused(refusal), board),
         }
     });
-    let decided = writing.propose_with_veto(api, &change, veto).await?;
+    let decided = if extra != ExtraRulesChange::default() || writing.supports_admin(api).await? {
+        let _admitted = match veto {
+            None => {
+                Some(memory::admit(api, &change, writing.key.as_ref(), writing.deadline).await?)
+            }
+            Some(_) => None,
+        };
+        let (board, replaces) = (board.as_str(), presence != Presence::Present);
+        let change = AdminChange::SetBoard { board, presence, rules, extra, replaces };
+        writing.propose_admin(api, &change, veto).await?
+    } else {
+        writing.propose_with_veto(api, &change, veto).await?
+    };
     let created = decided.single_outcome(board, |outcome| match outcome {
         Outcome::BoardCreated => Ok(true),
         Outcome::BoardChanged => Ok(false),
         refusal => Err(refusal),
     })?;
-    let mut response = decided.respond(&Set { board: board.as_str(), created });
+    let mut response = decided.respond(&Set {
+        board: board.as_str(),
+        created,
+        effects: EffectsJson::of(&decided),
+    });
     if created {
         *response.status_mut() = StatusCode::CREATED;
     }
@@ -278,69 +309,15 @@ async fn delete_board(api: Arc<Api>, request: Request) -> Result<Response, Probl
     Ok(decided.respond(&Deleted { board: board.as_str(), deleted: true }))
 }
 
-/// One season of a board.
-#[derive(Serialize, JsonSchema)]
-#[schemars(rename = "Season")]
-struct SeasonJson<'a> {
-    /// The name of the season, for `?season=`.
-    season: &'a str,
-    /// `day`, `week` or `month` if the calendar ends the season, otherwise `named`.
-    kind: &'static str,
-    /// Whether new scores count in the season.
-    open: bool,
-    /// The begin of the season, in milliseconds since 1970.
-    from_ms: u64,
-    /// The end of the season, past or future, in milliseconds since 1970; `null` if it is not
-    /// known.
-    until_ms: Option<u64>,
-    /// The number of players in the season.
-    players: u64,
-}
-
-impl<'a> From<Season<'a>> for SeasonJson<'a> {
-    fn from(season: Season<'a>) -> Self {
-        Self {
-            season: season.name(),
-            kind: match season.kind() {
-                SeasonKind::Calendar(Window::Day) => "day",
-                SeasonKind::Calendar(Window::Week) => "week",
-                SeasonKind::Calendar(Window::Month) => "month",
-                SeasonKind::Named => "named",
-            },
-            open: season.is_open(),
-            from_ms: season.from().0,
-            // The calendar's last season never ends.
-            until_ms: season.until().filter(|until| *until < Timestamp(u64::MAX)).map(|it| it.0),
-            players: season.scores().len(),
-        }
-    }
-}
-
-/// The readable seasons of a board.
-#[derive(Serialize, JsonSchema)]
-struct Seasons<'a> {
-    /// The name of the board.
-    board: &'a str,
-    /// The open seasons, then the ended ones, the most recent first.
-    seasons: Vec<SeasonJson<'a>>,
-}
-
-/// `GET /v1/boards/{board}/seasons`
-async fn list_seasons(api: Arc<Api>, request: Request) -> Result<Response, Problem> {
-    let board = path::board(&request)?;
-    let mut params = Params::from_query(request.uri().query(), &[PARAMETER])?;
-    let reading = ReadOptions::from_request(&request, &mut params, api.request_timeout)?;
-    let all = |board: Board<'_>, _| {
-        let seasons = board.seasons().map(SeasonJson::from).collect();
-        Ok(json(&Seasons { board: board.id().as_str(), seasons }))
-    };
-    // The tag does not change with the times of the seasons.
-    reading.unconditional().read_board(&api, &board, all).await
-}
-
 pub(super) fn describe(document: &mut Document) {
     let rules = Rules { windows: Windows::NONE.and(Window::Week), ..Rules::default() };
-    let weekly = || BoardJson { board: "race", rules: &rules, players: 3, created_index: 7 };
+    let weekly = || BoardJson {
+        board: "race",
+        rules: &rules,
+        extra_rules: ExtraRules::default(),
+        players: 3,
+        created_index: 7,
+    };
     let count = json!({ "type": "integer", "minimum": 1, "maximum": PAGE_MAX });
     document
         .operation(&routes::LIST_BOARDS, "listBoards", "List boards")
@@ -361,31 +338,32 @@ pub(super) fn describe(document: &mut Document) {
         .board_read()
         .json_response(StatusCode::OK, "The board", &weekly())
         .finish();
+    let set = |created| Set { board: "race", created, effects: EffectsJson::default() };
     let only_new = json!({ "type": "string", "const": "*" });
     let refusals = &[Code::CrossOrigin, Code::InvalidName, Code::InvalidRules, Code::BoardNotEmpty];
     let more = &[Code::BoardOfVotes, Code::SeasonOver, Code::TooManyPlayers, Code::TooManyBoards];
     document
         .operation(&routes::SET_BOARD, "setBoard", "Create a board, or replace all of its rules")
-        .with_description("Missing rules get their defaults.")
+        .with_description("Missing rules get their defaults: without `season`, the open one ends. `PATCH` is safe to repeat.")
         .header("If-None-Match", "`*`: only create a new board.", &only_new)
         .json_body(true, &rules::schema(), &rules::examples())
         .conditional_write()
         .error_codes(refusals)
         .error_codes(more)
         .error_codes(&[Code::BoardExists])
-        .json_response(StatusCode::CREATED, "Created", &Set { board: "race", created: true })
-        .json_response(StatusCode::OK, "Replaced", &Set { board: "race", created: false })
+        .json_response(StatusCode::CREATED, "Created", &set(true))
+        .json_response(StatusCode::OK, "Replaced", &set(false))
         .finish();
     document
         .operation(&routes::CHANGE_BOARD, "changeBoard", "Change some rules of a board")
         .with_description(
-            "Missing rules stay as they are. `null` removes `capacity`, `bounds` or `season`.",
+            "Missing rules stay as they are. `null` removes a limit, a time or `season`.",
         )
         .json_body(true, &rules::schema(), &rules::examples())
         .conditional_write()
         .error_codes(refusals)
         .error_codes(more)
-        .json_response(StatusCode::OK, "Changed", &Set { board: "race", created: false })
+        .json_response(StatusCode::OK, "Changed", &set(false))
         .finish();
     document
         .operation(&routes::DELETE_BOARD, "deleteBoard", "Delete a board and all its scores")
@@ -397,7 +375,8 @@ pub(super) fn describe(document: &mut Document) {
             &Deleted { board: "race", deleted: true },
         )
         .finish();
-    describe_seasons(document);
+    seasons::describe(document);
+    bans::describe(document);
     scores::describe(document);
     corrections::describe(document);
     import::describe(document);
@@ -405,24 +384,4 @@ pub(super) fn describe(document: &mut Document) {
     ranges::describe(document);
     players::describe(document);
     distribution::describe(document);
-}
-
-fn describe_seasons(document: &mut Document) {
-    let week = SeasonJson {
-        season: "2026-W51",
-        kind: "week",
-        open: true,
-        from_ms: 1_765_756_800_000,
-        until_ms: Some(1_766_361_600_000),
-        players: 3,
-    };
-    document
-        .operation(&routes::LIST_SEASONS, "listSeasons", "List a board's seasons")
-        .board_read()
-        .json_response(
-            StatusCode::OK,
-            "The seasons",
-            &Seasons { board: "race", seasons: vec![week] },
-        )
-        .finish();
 }

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use bytes::BufMut;
 use raft_state_machine::{LogIndex, Timestamp};
 
-use crate::discard::drop_in_background;
 use crate::encoding::codec;
 use crate::encoding::digest::Digest;
+use crate::extra_rules::{ExtraRules, ExtraRulesChange};
 use crate::ranking::history::RecentChanges;
 use crate::ranking::names::{NameLookup, Names};
 use crate::ranking::standings::{Place, Scope, Scores, Standings};
@@ -17,10 +17,14 @@ use crate::rules::{Operator, Order, Rules, RulesChange};
 use crate::types::{BoardId, Score};
 
 mod correct;
+mod lifecycle;
 mod season;
 mod set_time;
 
-pub use season::{Season, SeasonKind};
+pub(crate) use lifecycle::Extension;
+#[doc(hidden)]
+pub use lifecycle::{Effects, SeasonAction};
+pub use season::{Seal, Season, SeasonKind};
 pub(crate) use season::{SeasonEnd, SeasonState};
 
 /// How many players one change of the rules may remove from a board, unless the command allows any
@@ -49,7 +53,7 @@ pub struct Submission<'a> {
 ///
 /// Invariants: `open` has one season of each kind that the rules ask for; `ended` is in the order
 /// in which the seasons ended; no two seasons have the same name; `next_end` is the earliest
-/// planned end of an open season.
+/// time at which a season ends or is sealed; only a board with an `extension` has seals.
 #[derive(Clone, Debug)]
 pub(crate) struct BoardState {
     pub(crate) id: BoardId,
@@ -59,6 +63,9 @@ pub(crate) struct BoardState {
     pub(crate) all_time: Standings,
     pub(crate) open: Vec<SeasonState>,
     pub(crate) ended: Vec<SeasonState>,
+    /// `None` until a command of version 5 concerns the board. Such a board forgets empty seasons,
+    /// as the releases that wrote its log did.
+    pub(crate) extension: Option<Extension>,
     next_end: Timestamp,
 }
 
@@ -68,7 +75,7 @@ impl BoardState {
         let scope = Scope { board: id.clone(), season: None };
         let mut all_time = Standings::new(scope, &rules);
         all_time.start_history_at(created);
-        Self::from_parts(id, rules, created, all_time, Vec::new(), Vec::new())
+        Self::from_parts(id, rules, created, all_time, [Vec::new(), Vec::new()], None)
     }
 
     /// Restores a board from the parts of a snapshot.
@@ -77,11 +84,19 @@ impl BoardState {
         rules: Rules,
         created: LogIndex,
         all_time: Standings,
-        open: Vec<SeasonState>,
-        ended: Vec<SeasonState>,
+        [open, ended]: [Vec<SeasonState>; 2],
+        extension: Option<Extension>,
     ) -> Self {
-        let mut board =
-            Self { id, created, rules, all_time, open, ended, next_end: Timestamp::default() };
+        let mut board = Self {
+            id,
+            created,
+            rules,
+            all_time,
+            open,
+            ended,
+            extension,
+            next_end: Timestamp::default(),
+        };
         board.next_end = board.compute_next_end();
         board
     }
@@ -95,6 +110,10 @@ impl BoardState {
         self.id == BoardId::default()
     }
 
+    pub(crate) fn extra_rules(&self) -> ExtraRules {
+        self.extension.as_ref().map(|it| it.rules).unwrap_or_default()
+    }
+
     /// A read-only view of the board, with the names of its players.
     pub(crate) const fn view<'a>(&'a self, names: &'a Names) -> Board<'a> {
         Board { state: self, names }
@@ -103,7 +122,10 @@ impl BoardState {
     pub(crate) fn digest(&self) -> Digest {
         let mut digest = self.all_time.digest();
         for season in self.open.iter().chain(&self.ended) {
-            digest = digest.and(season.standings.digest());
+            digest = digest.and(season.digest());
+        }
+        if let Some(extension) = &self.extension {
+            digest = digest.and(extension.digest(&self.id));
         }
         // The board of the first version adds nothing here, because its digest must stay the same.
         if self.created != LogIndex::default() || self.rules != Rules::of_votes() {
@@ -167,6 +189,10 @@ impl BoardState {
             return Outcome::Refused(Refusal::MetadataTooLong);
         }
         let mut player = names.resume_lookup(player, name);
+        if self.extension.as_ref().is_some_and(|it| !it.rules.submission_bounds.hold(score)) {
+            let place = place_of(&self.all_time, player.number).unwrap_or_default();
+            return Outcome::OutOfBounds { score: place.score, delta: score };
+        }
         for standings in self.open_rankings() {
             let previous = place_of(standings, player.number).map(|place| place.score);
             let next = self.rules.next_score(previous, score);
@@ -209,120 +235,9 @@ impl BoardState {
         self.open_rankings().chain(self.ended.iter().map(|season| &season.standings))
     }
 
-    fn all_rankings_mut(&mut self) -> impl Iterator<Item = &mut Standings> {
-        let seasons = self.open.iter_mut().chain(&mut self.ended);
-        std::iter::once(&mut self.all_time).chain(seasons.map(|season| &mut season.standings))
-    }
-
-    /// Removes a player from all rankings, including those of ended seasons. Returns false if the
-    /// player was on none.
-    pub(crate) fn remove_player(&mut self, number: u32, name: &str, by: ApplyContext) -> bool {
-        let mut was_there = false;
-        for standings in self.all_rankings_mut() {
-            was_there |= standings.remove(number, name, by.index);
-        }
-        was_there
-    }
-
     /// The number of the open season with this name, for [`BoardState::submit`].
     pub(crate) fn find_open_season(&self, name: &str) -> Option<usize> {
         self.open.iter().position(|season| season.has_name(name))
-    }
-
-    /// Ends the seasons whose time is over, and begins the next ones.
-    pub(crate) fn roll_over_seasons(&mut self, by: ApplyContext) {
-        let now = by.now;
-        if now >= self.next_end {
-            self.end_seasons(
-                |season| matches!(season.until, SeasonEnd::Planned(end) if end <= now),
-                now,
-            );
-            self.begin_seasons(by);
-        }
-    }
-
-    /// The earliest planned end of an open season.
-    pub(crate) const fn next_end(&self) -> Timestamp {
-        self.next_end
-    }
-
-    /// The latest begin of an open calendar season.
-    pub(crate) fn latest_season_start(&self) -> Timestamp {
-        let of_calendar = self.open.iter().filter(|season| season.kind != SeasonKind::Named);
-        of_calendar.map(|season| season.from).max().unwrap_or_default()
-    }
-
-    fn compute_next_end(&self) -> Timestamp {
-        let ends = self.open.iter().filter_map(|season| match season.until {
-            SeasonEnd::Planned(end) => Some(end),
-            SeasonEnd::Open | SeasonEnd::Ended(_) => None,
-        });
-        ends.min().unwrap_or(Timestamp(u64::MAX))
-    }
-
-    fn end_seasons(&mut self, is_over: impl Fn(&SeasonState) -> bool, now: Timestamp) {
-        for mut season in self.open.extract_if(.., |season| is_over(season)) {
-            // An ended season without players is not kept: there is nothing to read.
-            if season.standings.len() > 0 {
-                season.end(now);
-                self.ended.push(season);
-            }
-        }
-        self.prune_ended_seasons();
-    }
-
-    fn prune_ended_seasons(&mut self) {
-        let kept = usize::from(self.rules.seasons_kept);
-        for kind in SeasonKind::ALL {
-            let of_kind = self.ended.iter().filter(|season| season.kind == kind).count();
-            let mut too_many = of_kind.saturating_sub(kept);
-            let mut goes = |season: &mut SeasonState| {
-                let goes = season.kind == kind && too_many > 0;
-                too_many -= usize::from(goes);
-                goes
-            };
-            for season in self.ended.extract_if(.., |season| goes(season)) {
-                drop_in_background(season);
-            }
-        }
-    }
-
-    fn begin_seasons(&mut self, by: ApplyContext) {
-        let now = by.now;
-        for window in self.rules.windows.iter() {
-            let kind = SeasonKind::Calendar(window);
-            if !self.open.iter().any(|season| season.kind == kind) {
-                let span = window.span_at(now);
-                let until = SeasonEnd::Planned(span.until);
-                let before = self.ended.iter().position(|season| season.has_name(&span.label));
-                let season = match before.map(|at| self.ended.remove(at)) {
-                    // The season goes on: the rules had left it out for a part of its time.
-                    Some(season) if !season.ended_at_or_after(span.until) => {
-                        SeasonState { until, ..season }
-                    }
-                    // There is none, or its scores date from when the clock was ahead and do not
-                    // belong to this time.
-                    other => {
-                        other.into_iter().for_each(drop_in_background);
-                        SeasonState::new(&self.id, &self.rules, kind, &span.label, span.from, until)
-                    }
-                };
-                self.begin_season(season, by.index);
-            }
-        }
-        if let Some(name) = &self.rules.season
-            && !self.open.iter().any(|season| season.kind == SeasonKind::Named)
-        {
-            let (kind, name) = (SeasonKind::Named, name.as_str());
-            let season = SeasonState::new(&self.id, &self.rules, kind, name, now, SeasonEnd::Open);
-            self.begin_season(season, by.index);
-        }
-        self.next_end = self.compute_next_end();
-    }
-
-    fn begin_season(&mut self, mut season: SeasonState, index: LogIndex) {
-        season.standings.start_history_at(index);
-        self.open.push(season);
     }
 
     /// How many players a change of the rules would remove from the rankings, because of its
@@ -333,7 +248,8 @@ impl BoardState {
         self.open_rankings().map(|standings| standings.len().saturating_sub(capacity)).sum()
     }
 
-    /// Changes the rules, if that removes at most `dropped_max` players.
+    /// Changes the rules, if that removes at most `dropped_max` players. `extra` is a change of
+    /// version 5.
     ///
     /// # Errors
     /// A refusal, if the rules are not valid or do not fit the board; they then stay as they were.
@@ -341,6 +257,7 @@ impl BoardState {
         &mut self,
         names: &Names,
         change: &RulesChange,
+        extra: Option<ExtraRulesChange>,
         dropped_max: u64,
         by: ApplyContext,
     ) -> Result<(), Refusal> {
@@ -354,7 +271,7 @@ impl BoardState {
         if self.is_default_board() && (!same_order || rules.capacity.is_some()) {
             return Err(Refusal::BoardOfVotes);
         }
-        if !same_order && self.all_rankings_mut().any(|standings| standings.len() > 0) {
+        if !same_order && self.all_rankings().any(|standings| standings.len() > 0) {
             return Err(Refusal::BoardNotEmpty);
         }
         let new_name = rules.season.as_ref().filter(|_| rules.season != self.rules.season);
@@ -365,10 +282,14 @@ impl BoardState {
         if self.count_evictions(change) > dropped_max {
             return Err(Refusal::TooManyToDrop);
         }
+        let extra_rules = self.next_extra_rules(&rules, extra.unwrap_or_default(), by.now)?;
         let before = std::mem::replace(&mut self.rules, rules);
+        if extra.is_some() || self.extension.is_some() {
+            self.set_extra_rules(extra_rules, by);
+        }
         if !same_order {
-            let created = self.created;
-            *self = Self::new(self.id.clone(), self.rules.clone(), created);
+            let (created, extension) = (self.created, self.extension.take());
+            *self = Self { extension, ..Self::new(self.id.clone(), self.rules.clone(), created) };
             self.all_time.start_history_at(by.index);
         }
         let Self { rules, all_time, open, .. } = self;
@@ -383,6 +304,7 @@ impl BoardState {
         };
         self.end_seasons(is_over, by.now);
         self.begin_seasons(by);
+        self.roll_over_seasons(by); // Some seasons may be due for their seal.
         Ok(())
     }
 }
@@ -461,6 +383,12 @@ impl<'a> Board<'a> {
         &self.state.rules
     }
 
+    /// The other rules of the board.
+    #[must_use]
+    pub fn extra_rules(self) -> ExtraRules {
+        self.state.extra_rules()
+    }
+
     /// The ranking of all time.
     #[must_use]
     pub const fn all_time(self) -> Scores<'a> {
@@ -475,11 +403,13 @@ impl<'a> Board<'a> {
 
     /// Finds a season by its name. `day`, `week` and `month` select the open season of the
     /// calendar, and `current` the open season that an operator named.
+    ///
+    /// `previous-day`, `previous-week` and `previous-month` select the latest ended season of that
+    /// kind, and `previous` the latest named one or, on a board without any, that of the longest
+    /// window. A season that has such a name itself comes first.
     #[must_use]
     pub fn season(self, name: &str) -> Option<Season<'a>> {
-        let mut seasons = self.state.open.iter().chain(&self.state.ended);
-        let found = seasons.find(|season| season.matches_name_or_alias(name));
-        found.map(|season| Season::new(season, self.names))
+        self.state.find_season(name).map(|season| Season::new(season, self.names))
     }
 
     /// The digest of the board's state.

@@ -1,4 +1,4 @@
-//! The calendar: the names, begins and ends of days, weeks and months, in UTC.
+//! The calendar: the names, begins and ends of days, weeks and months.
 
 use raft_state_machine::Timestamp;
 use schemars::JsonSchema;
@@ -17,6 +17,36 @@ pub enum Window {
     Month,
 }
 
+/// The first day of a week.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+#[non_exhaustive]
+#[expect(missing_docs, reason = "the days of the week")]
+pub enum WeekStart {
+    #[default]
+    Monday,
+    Sunday,
+    Saturday,
+    Friday,
+    Thursday,
+    Wednesday,
+    Tuesday,
+}
+
+impl WeekStart {
+    /// Each is at the index of the number of days by which it comes before Monday.
+    #[doc(hidden)]
+    pub const ALL: [Self; 7] = [
+        Self::Monday,
+        Self::Sunday,
+        Self::Saturday,
+        Self::Friday,
+        Self::Thursday,
+        Self::Wednesday,
+        Self::Tuesday,
+    ];
+}
+
 /// One day, week or month.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Span {
@@ -30,7 +60,22 @@ impl Window {
     /// All windows, the shortest first.
     pub const ALL: [Self; 3] = [Self::Day, Self::Week, Self::Month];
 
-    /// The day, week or month that contains this moment. The last ones of the year 9998 never end.
+    /// The span of this moment in the players' time. A week that begins earlier has the name of its Monday.
+    pub(crate) fn local_span_at(
+        self,
+        moment: Timestamp,
+        offset_minutes: i16,
+        week_start: WeekStart,
+    ) -> Span {
+        let days = if self == Self::Week { week_start as i64 } else { 0 };
+        let shift_ms = (i64::from(offset_minutes) + days * 24 * 60) * 60_000;
+        let local = self.span_at(Timestamp(moment.0.saturating_add_signed(shift_ms)));
+        let to_utc = |local: Timestamp| Timestamp(local.0.saturating_add_signed(-shift_ms));
+        let until = if local.until.0 == u64::MAX { local.until } else { to_utc(local.until) };
+        Span { label: local.label, from: to_utc(local.from).min(moment), until }
+    }
+
+    /// The day, week or month in UTC that contains this moment. The last ones of the year 9998 never end.
     pub(crate) fn span_at(self, moment: Timestamp) -> Span {
         let day = day_of(moment);
         let (label, from, until) = match self {
@@ -98,7 +143,35 @@ mod tests {
         assert_eq!(labels(951_782_400), ["2000-02-29", "2000-W09", "2000-02"]);
     }
 
+    #[test]
+    fn local_spans_follow_offset_and_week_start() {
+        // Saturday, 2026-12-26, 15:00 UTC, is the first moment of Sunday in Tokyo.
+        let midnight = 1_798_297_200_000;
+        let in_tokyo =
+            |window: Window, ms| window.local_span_at(Timestamp(ms), 540, WeekStart::Sunday);
+        for (window, before, after) in
+            [(Window::Day, "2026-12-26", "2026-12-27"), (Window::Week, "2026-W52", "2026-W53")]
+        {
+            let (ending, next) = (in_tokyo(window, midnight - 1), in_tokyo(window, midnight));
+            assert_eq!((&*ending.label, ending.until.0), (before, midnight));
+            assert_eq!((&*next.label, next.from.0), (after, midnight));
+        }
+        assert_eq!(in_tokyo(Window::Month, midnight).until.0, midnight + 5 * 86_400_000);
+    }
+
     proptest! {
+        #[test]
+        fn local_span_contains_its_moment(
+            moment in prop_oneof![0_u64..1_000_000_000, 0_u64..4_000_000_000_000, 0..u64::MAX],
+            offset in -720_i16..=840,
+            week_start in prop::sample::select(&WeekStart::ALL[..]),
+        ) {
+            for window in Window::ALL {
+                let span = window.local_span_at(Timestamp(moment), offset, week_start);
+                prop_assert!((span.from.0..span.until.0).contains(&moment));
+            }
+        }
+
         /// Each moment is in exactly one span of each kind, and the next span begins where it ends.
         #[test]
         fn calendar_spans_are_contiguous(

@@ -15,12 +15,15 @@ use raft_state_machine::{
 };
 
 use crate::agreement::Agreement;
+use crate::bans::Bans;
 use crate::board::{ApplyContext, Board, BoardState, DROPPED_AT_ONCE, Submission};
 use crate::board_time::BoardTime;
 use crate::collector::NameCollector;
 use crate::discard::drop_in_background;
 use crate::encoding::digest::{Digest, Mark};
+use crate::extra_rules::ExtraRulesChange;
 use crate::idempotency::{self, Asked, Decision, IdempotencyTable, Known, Limits};
+use crate::log::admin::is_admin_command;
 use crate::log::change::{self, Change, ChangeCommand, Presence};
 use crate::log::command::{self, VoteRef};
 use crate::log::condition::Condition;
@@ -33,6 +36,8 @@ use crate::reply::{Outcome, Outcomes, Refusal, Replies, Reply};
 use crate::rules::{Rules, RulesChange};
 use crate::types::{BoardId, Player};
 
+mod admin;
+
 /// The maximum number of boards that commands of version 1 create.
 pub const BOARDS_MAX: usize = 1000;
 
@@ -44,6 +49,7 @@ pub struct Leaderboard {
     boards: BTreeMap<BoardId, BoardState>,
     keys: IdempotencyTable,
     time: BoardTime,
+    bans: Bans,
     agreement: Agreement,
     /// The latest changes, for clients that follow a board and reconnect.
     recent: Arc<RecentChanges>,
@@ -68,7 +74,7 @@ impl Leaderboard {
     pub fn with_limits(limits: Limits) -> Self {
         let boards = BTreeMap::from([(BoardId::default(), BoardState::default_board())]);
         let keys = IdempotencyTable::with_limits(limits);
-        Self::from_parts(Names::default(), boards, keys, BoardTime::default())
+        Self::from_parts(Names::default(), boards, keys, BoardTime::default(), Bans::default())
     }
 
     /// Restores the state from the parts of a snapshot.
@@ -77,6 +83,7 @@ impl Leaderboard {
         boards: BTreeMap<BoardId, BoardState>,
         keys: IdempotencyTable,
         time: BoardTime,
+        bans: Bans,
     ) -> Self {
         let (agreement, latest) = (Agreement::default(), Timestamp::default());
         let (recent, collector) = (Arc::default(), NameCollector::new(&names));
@@ -87,6 +94,7 @@ impl Leaderboard {
             boards,
             keys,
             time,
+            bans,
             agreement,
             recent,
             latest,
@@ -127,8 +135,23 @@ impl Leaderboard {
     /// The digest of the whole state. It is equal on all nodes that have applied the same index.
     #[must_use]
     pub fn digest(&self) -> Digest {
-        let rest = self.keys.digest().and(self.time.digest());
+        let rest = self.keys.digest().and(self.time.digest()).and(self.bans.digest());
         self.boards.values().fold(rest, |sum, board| sum.and(board.digest()))
+    }
+
+    /// The banned players in the order of their names, after this one.
+    pub fn banned_after(&self, player: &str) -> impl Iterator<Item = &str> + use<'_> {
+        self.bans.after(player)
+    }
+
+    /// Whether a command of version 5 has left its mark, so that all members know that version.
+    #[doc(hidden)]
+    pub fn uses_version_5(&self) -> bool {
+        self.bans.len() > 0 || self.boards.values().any(|board| board.extension.is_some())
+    }
+
+    pub(crate) const fn bans(&self) -> &Bans {
+        &self.bans
     }
 
     pub(crate) const fn time(&self) -> BoardTime {
@@ -172,7 +195,7 @@ impl Leaderboard {
         &self.agreement
     }
 
-    /// When the next calendar season ends: the time for a [`Change::Turn`].
+    /// When the next season ends or is sealed: the time for a [`Change::Turn`].
     #[must_use]
     pub fn next_turn(&self) -> Option<Timestamp> {
         let next = self.boards.values().map(BoardState::next_end).min()?;
@@ -214,20 +237,21 @@ impl Leaderboard {
         }
     }
 
-    /// The board, ready for the changes of this entry, and the names of all players.
+    /// The board, ready for the changes of this entry, the names of all players, and the bans.
     fn prepare_board(
         &mut self,
         board: &str,
         by: ApplyContext,
-    ) -> Result<(&mut BoardState, &mut Names), Outcome> {
+    ) -> Result<(&mut BoardState, &mut Names, &Bans), Outcome> {
         let board = self.boards.get_mut(board).ok_or(Outcome::UnknownBoard)?;
         board.prepare_for_entry(&self.recent, by);
-        Ok((board, &mut self.names))
+        Ok((board, &mut self.names, &self.bans))
     }
 
     fn add_vote(&mut self, vote: &VoteRef<'_>, by: ApplyContext) -> Outcome {
         let (board, names) = match self.prepare_board(vote.board, by) {
-            Ok(found) => found,
+            Ok((.., bans)) if bans.contains(vote.player) => return BANNED,
+            Ok((board, names, _)) => (board, names),
             Err(unknown) => return unknown,
         };
         let submission = Submission { player: vote.player, score: vote.delta, metadata: None };
@@ -275,8 +299,15 @@ impl Leaderboard {
             self.time.set(now, timestamp);
         }
         let by = ApplyContext { index: position.index, now: self.time.at(timestamp) };
-        let unwanted =
-            || (!self.precondition_holds(&change, &condition)).then_some(Refusal::ConditionFailed);
+        let presence = if let Change::SetBoard { presence, .. } = change {
+            presence
+        } else {
+            Presence::Present
+        };
+        let unwanted = || {
+            (!self.precondition_holds(change.board(), presence, &condition))
+                .then_some(Refusal::ConditionFailed)
+        };
         let outcomes = match veto.or_else(unwanted) {
             Some(refusal) => Outcomes::Single(Outcome::Refused(refusal)),
             None => self.execute(&change, is_v1, by).unwrap_or_else(Outcomes::Single),
@@ -299,17 +330,18 @@ impl Leaderboard {
 
     /// Whether the condition holds for the board that the change is about, or for all of them. What
     /// does not exist is refused without it, unless the change would create it.
-    fn precondition_holds(&self, change: &Change<'_>, condition: &Condition) -> bool {
+    fn precondition_holds(
+        &self,
+        board: Option<&str>,
+        presence: Presence,
+        condition: &Condition,
+    ) -> bool {
         if *condition == Condition::Always {
             return true;
         }
-        let Some(name) = change.board() else {
-            return condition.holds(Some(self.boards_digest()));
-        };
+        let Some(name) = board else { return condition.holds(Some(self.boards_digest())) };
         let digest = self.boards.get(name).map(BoardState::digest);
-        let creates =
-            matches!(change, Change::SetBoard { presence, .. } if *presence != Presence::Present);
-        digest.is_none() && !creates || condition.holds(digest)
+        digest.is_none() && presence == Presence::Present || condition.holds(digest)
     }
 
     /// The digest of all boards together.
@@ -368,16 +400,20 @@ impl Leaderboard {
             Change::SetBoard { board, presence, rules } => {
                 let limits =
                     if is_v1 { (BOARDS_MAX, DROPPED_AT_ONCE) } else { (usize::MAX, u64::MAX) };
-                self.set_board(board, *presence, rules, limits, by).map_err(Outcome::Refused)?
+                self.set_board(board, *presence, (rules, None), limits, by)
+                    .map_err(Outcome::Refused)?
             }
             Change::DeleteBoard { board } => self.delete_board(board),
             Change::RemovePlayer { board, player } => self.remove_player(*board, player, by),
             Change::SetScore { board, season, score } => {
-                let (board, names) = self.prepare_board(board, by)?;
+                let (board, names, bans) = self.prepare_board(board, by)?;
+                if bans.contains(score.player) {
+                    return Err(BANNED);
+                }
                 board.set_score(names, *season, score, by)
             }
             Change::RemoveFromSeason { board, season, player } => {
-                let (board, names) = self.prepare_board(board, by)?;
+                let (board, names, _) = self.prepare_board(board, by)?;
                 board.remove_from_season(season, names.number_of(player), player, by)
             }
             Change::RenamePlayer { player, to } => self.rename_player(player, to, by),
@@ -410,7 +446,7 @@ impl Leaderboard {
         scores: &[Submission<'_>],
         by: ApplyContext,
     ) -> Result<Vec<Outcome>, Outcome> {
-        let (board, names) = self.prepare_board(board, by)?;
+        let (board, names, bans) = self.prepare_board(board, by)?;
         let season = match season {
             None => None,
             Some(name) => {
@@ -418,14 +454,19 @@ impl Leaderboard {
                 Some(open.ok_or(Outcome::Refused(Refusal::SeasonOver))?)
             }
         };
-        if let [score] = scores {
+        if let [score] = scores
+            && !bans.contains(score.player)
+        {
             return Ok(vec![board.submit(names, score, season, by)]);
         }
         let mut outcomes = Vec::with_capacity(scores.len());
         for some in scores.chunks(READ_AHEAD) {
             let players = board.look_up_players(names, some);
             for (score, player) in some.iter().zip(players) {
-                outcomes.push(board.submit_with_lookup(names, score, player, season, by));
+                outcomes.push(match bans.contains(score.player) {
+                    true => BANNED,
+                    false => board.submit_with_lookup(names, score, player, season, by),
+                });
             }
         }
         Ok(outcomes)
@@ -435,7 +476,7 @@ impl Leaderboard {
         &mut self,
         name: &str,
         presence: Presence,
-        rules: &RulesChange,
+        (rules, extra): (&RulesChange, Option<ExtraRulesChange>),
         (boards_max, dropped_max): (usize, u64),
         by: ApplyContext,
     ) -> Result<Outcome, Refusal> {
@@ -446,7 +487,11 @@ impl Leaderboard {
             let players =
                 |board: &BoardState| board.all_rankings().map(Standings::len).sum::<u64>();
             let before = players(board);
-            let changed = board.change_rules(&self.names, rules, dropped_max, by);
+            let change = |board: &mut BoardState| {
+                board.change_rules(&self.names, rules, extra, dropped_max, by)
+            };
+            let changed =
+                if extra.is_some() { board.record_effects(by, change) } else { change(board) };
             if players(board) < before {
                 self.collector.request_collection();
             }
@@ -460,7 +505,7 @@ impl Leaderboard {
         }
         let id = BoardId::new(name).expect("it was checked when it was read");
         let mut board = BoardState::new(id.clone(), Rules::default(), by.index);
-        board.change_rules(&self.names, rules, dropped_max, by)?;
+        board.change_rules(&self.names, rules, extra, dropped_max, by)?;
         self.boards.insert(id, board);
         Ok(Outcome::BoardCreated)
     }
@@ -488,7 +533,7 @@ impl Leaderboard {
         let boards = self.boards.iter_mut().filter(|(name, _)| concerned(name));
         let boards = boards.filter_map(|(_, board)| {
             board.prepare_for_entry(&self.recent, by);
-            number.filter(|number| board.remove_player(*number, player, by))
+            number.filter(|number| board.erase_player(&mut self.names, (*number, player), by))
         });
         match boards.count() as u64 {
             0 => Outcome::Refused(Refusal::UnknownPlayer),
@@ -508,7 +553,9 @@ impl Leaderboard {
             return Outcome::PlayerRenamed { boards };
         }
         let taken = self.names.number_of(to);
-        if taken.is_some_and(|taken| self.boards.values().any(|board| has(board, taken))) {
+        if self.bans.contains(to)
+            || taken.is_some_and(|taken| self.boards.values().any(|board| has(board, taken)))
+        {
             return Outcome::Refused(Refusal::PlayerExists);
         }
         let new = self.names.intern(to);
@@ -519,6 +566,9 @@ impl Leaderboard {
         Outcome::PlayerRenamed { boards }
     }
 }
+
+/// The outcome of a banned player's score.
+const BANNED: Outcome = Outcome::Refused(Refusal::UnknownPlayer);
 
 /// How many scores of a request are looked up together before they count. What they need must fit
 /// into the processor's cache.
@@ -538,6 +588,8 @@ impl StateMachine for Leaderboard {
         self.latest = self.latest.max(*timestamp);
         let reply = if command::is_vote(command) {
             self.apply_command(*position, *timestamp, command).encode()
+        } else if is_admin_command(command) {
+            self.apply_admin(*position, *timestamp, command).encode()
         } else if let Some(trim) = TrimKeys::decode(command) {
             let outcome = trim.map_or(Outcome::Unreadable, |trim| {
                 self.keys.trim(trim.through, trim.count);

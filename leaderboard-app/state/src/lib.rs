@@ -4,7 +4,7 @@
 //! | module | contents |
 //! |---|---|
 //! | [`leaderboard`] | the state machine: all boards and idempotency keys |
-//! | [`board`], [`board_time`], [`rules`], [`calendar`] | one board: its seasons, its time, its rules |
+//! | [`board`], [`board_time`], [`rules`], [`extra_rules`], [`calendar`] | one board: its seasons, its time, its rules |
 //! | [`ranking`] | players in order: scores, ranks, names, the counted B+tree |
 //! | [`idempotency`] | idempotency keys, which make writes exactly-once |
 //! | [`log`], [`reply`] | the commands in the log, and the replies to them |
@@ -18,6 +18,7 @@
 pub mod agreement;
 #[doc(hidden)]
 pub mod backup;
+mod bans;
 pub mod board;
 #[doc(hidden)]
 pub mod board_time;
@@ -25,6 +26,7 @@ pub mod calendar;
 mod collector;
 mod discard;
 pub mod encoding;
+pub mod extra_rules;
 mod hash_index;
 pub mod idempotency;
 pub mod leaderboard;

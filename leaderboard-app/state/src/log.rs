@@ -1,5 +1,7 @@
 //! The commands in the log.
 
+#[doc(hidden)]
+pub mod admin;
 pub mod change;
 pub mod command;
 pub mod condition;

@@ -6,6 +6,9 @@ use crate::leaderboard::Leaderboard;
 use crate::log::change::{Change, Presence};
 use crate::ranking::standings::Standings;
 
+/// The memory of a ban with a name of usual length.
+const BAN_BYTES: usize = 80;
+
 /// An estimate of the memory of the state, in bytes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Footprint {
@@ -36,8 +39,10 @@ impl Leaderboard {
         let (names, boards) = self.names_and_boards();
         let rankings =
             boards.values().flat_map(BoardState::all_rankings).map(Standings::memory_bytes);
-        let boards =
-            names.memory_bytes() + size_of::<BoardState>() * boards.len() + rankings.sum::<usize>();
+        let boards = names.memory_bytes()
+            + size_of::<BoardState>() * boards.len()
+            + rankings.sum::<usize>()
+            + self.bans().len() * BAN_BYTES;
         let large_keys = self.keys().batches().large_batch_bytes() as u64;
         Footprint { boards: boards as u64, keys: self.keys().memory_bytes() as u64, large_keys }
     }

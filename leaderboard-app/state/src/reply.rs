@@ -105,7 +105,7 @@ pub enum Refusal {
     BoardOfVotes = 3,
     /// The operator, order and ranking of a board cannot change while it has scores.
     BoardNotEmpty = 4,
-    /// The season is not open, or it has ended and cannot begin again.
+    /// The season is not open, or it has ended and cannot begin again. For a correction: it is sealed.
     SeasonOver = 5,
     /// The change would remove too many players from a board at once.
     TooManyToDrop = 6,
@@ -113,13 +113,13 @@ pub enum Refusal {
     TooManyBoards = 7,
     /// A board with this name exists already.
     BoardExists = 8,
-    /// No board has this player.
+    /// No board has this player. For a score: the player is banned.
     UnknownPlayer = 9,
     /// The board is not in the state in which the change was wanted.
     ConditionFailed = 10,
     /// The board has no such season.
     UnknownSeason = 11,
-    /// Another player has this name already.
+    /// Another player has this name already, or it is banned.
     PlayerExists = 12,
 }
 
@@ -254,7 +254,7 @@ impl Outcome {
 
 impl Receipt {
     fn read(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        let had_score = read_flag(reader)?;
+        let had_score = reader.flag()?;
         let previous = reader.score()?;
         if !had_score && previous != Score::default() {
             return Err(DecodeError::Damaged("a new player has a score from before"));
@@ -396,17 +396,9 @@ fn read_head(reader: &mut Reader<'_>) -> Result<(LogPosition, bool), DecodeError
         VERSION => {}
         version => return Err(DecodeError::UnknownVersion(version)),
     }
-    let replayed = read_flag(reader)?;
+    let replayed = reader.flag()?;
     let term = Term(reader.u64()?);
     Ok((LogPosition::new(term, LogIndex(reader.u64()?)), replayed))
-}
-
-fn read_flag(reader: &mut Reader<'_>) -> Result<bool, DecodeError> {
-    match reader.u8()? {
-        0 => Ok(false),
-        1 => Ok(true),
-        _ => Err(DecodeError::Damaged("a flag is neither 0 nor 1")),
-    }
 }
 
 #[cfg(test)]

@@ -47,6 +47,18 @@
 //! | 8, 8 | *record*: term and index of the entry that decided it |
 //! | number and bytes | *record*: the length of the outcomes (a varint), and the [packed](crate::idempotency) outcomes of all scores |
 //!
+//! Version 5 is version 4, perhaps with no such records, and with the following. A node writes it
+//! only if a [command of version 5](crate::log::admin) has left its mark.
+//!
+//! | bytes | version 5 |
+//! |---|---|
+//! | 1 | *board*, after its rules: 1 if the next two rows follow, else 0 |
+//! | extra rules, 8 | *board*: all its [extra rules](crate::extra_rules); the last entry that ended or discarded seasons |
+//! | 8, texts, 8, texts | *board*: the seasons that this entry ended, and those that it discarded |
+//! | 1, 8, 16 | *season*, before its ranking: 1 if it is sealed, and then the index and digest of the seal |
+//! | text | *line* of an erased player in a sealed season: a 0 byte, and the number of its change in decimal |
+//! | 8, texts | after the records: the banned players, ascending |
+//!
 //! Version 1 had no rules, no seasons and no metadata: a board had its name and one ranking.
 //!
 //! No bytes follow. The digest covers the records; the hash at the end also covers the limits and
@@ -61,6 +73,7 @@ use bytes::{BufMut as _, Bytes};
 use raft_state_machine::Timestamp;
 use xxhash_rust::xxh3::Xxh3;
 
+use crate::bans::Bans;
 use crate::board::{BoardState, SeasonEnd, SeasonKind};
 use crate::board_time::BoardTime;
 use crate::calendar::Window;
@@ -82,6 +95,8 @@ const VERSION: u8 = 2;
 const VERSION_3: u8 = 3;
 /// The version with records of requests with several scores.
 const VERSION_4: u8 = 4;
+/// The version with extra rules, seals and bans.
+const VERSION_5: u8 = 5;
 /// The first version, which is still readable.
 const VERSION_1: u8 = 1;
 const HASH_BYTES: usize = size_of::<u128>();
@@ -102,6 +117,7 @@ pub struct Captured {
     limits: Limits,
     keys: Records,
     batches: BatchRecords,
+    bans: Bans,
     digest: Digest,
 }
 
@@ -118,6 +134,7 @@ impl Leaderboard {
             limits: self.keys().limits(),
             keys: self.keys().records().clone(),
             batches: self.keys().batches().clone(),
+            bans: self.bans().clone(),
             digest: self.digest(),
         }
     }
@@ -156,38 +173,65 @@ impl Captured {
         let mut out =
             HashingWriter { to, hash: Xxh3::new(), gathered: Vec::with_capacity(BUFFER_BYTES) };
         let head = out.buffer()?;
-        let has_batches = self.batches.len() > 0;
-        match self.time.behind_ms {
-            0 if !has_batches => head.push(VERSION),
-            behind => {
-                head.push(if has_batches { VERSION_4 } else { VERSION_3 });
-                head.put_u64_le(behind);
-            }
+        let version = self.version();
+        head.push(version);
+        if version >= VERSION_3 {
+            head.put_u64_le(self.time.behind_ms);
         }
         put_limits(head, self.limits);
         put_count(head, self.boards.len());
         for board in &self.boards {
-            self.write_board(board, &mut out)?;
+            self.write_board(board, version, &mut out)?;
         }
         put_count(out.buffer()?, self.keys.len());
         for record in self.keys.iter() {
             record.encode_into(out.buffer()?);
         }
-        if has_batches {
+        if version >= VERSION_4 {
             put_count(out.buffer()?, self.batches.len());
             for batch in self.batches.iter() {
                 batch.encode_into(out.buffer()?);
             }
         }
+        if version >= VERSION_5 {
+            out.put_texts(self.bans.len(), self.bans.after(""))?;
+        }
         out.buffer()?.extend_from_slice(&self.digest.get().to_le_bytes());
         out.finish()
     }
 
-    fn write_board(&self, board: &BoardState, out: &mut HashingWriter<'_>) -> io::Result<()> {
+    /// The oldest version that can hold the state, so that older releases read it if they can.
+    fn version(&self) -> u8 {
+        if self.bans.len() > 0 || self.boards.iter().any(|board| board.extension.is_some()) {
+            VERSION_5
+        } else if self.batches.len() > 0 {
+            VERSION_4
+        } else if self.time.behind_ms > 0 {
+            VERSION_3
+        } else {
+            VERSION
+        }
+    }
+
+    fn write_board(
+        &self,
+        board: &BoardState,
+        version: u8,
+        out: &mut HashingWriter<'_>,
+    ) -> io::Result<()> {
         let head = out.buffer()?;
         codec::put_short_text(head, board.id.as_str());
         head.put_u64_le(board.created.0);
         RulesChange::diff_from_default(&board.rules).encode_into(head);
+        if version >= VERSION_5 {
+            head.put_u8(board.extension.is_some().into());
+        }
+        if let Some(extension) = &board.extension {
+            extension.encode_into(head);
+            for names in [&extension.effects.1.ended, &extension.effects.1.discarded] {
+                out.put_texts(names.len(), names.iter().map(|name| &**name))?;
+            }
+        }
         self.write_ranking(&board.all_time, out)?;
         put_count(out.buffer()?, board.open.len());
         put_count(out.buffer()?, board.ended.len());
@@ -208,6 +252,13 @@ impl Captured {
             };
             head.put_u8(kind);
             head.put_u64_le(until.0);
+            if version >= VERSION_5 {
+                head.put_u8(season.seal.is_some().into());
+            }
+            if let Some(seal) = season.seal {
+                head.put_u64_le(seal.index.0);
+                head.put_u128_le(seal.digest.get());
+            }
             self.write_ranking(&season.standings, out)?;
         }
         Ok(())
@@ -244,6 +295,15 @@ impl HashingWriter<'_> {
             self.flush_buffer()?;
         }
         Ok(&mut self.gathered)
+    }
+
+    fn put_texts<'t>(
+        &mut self,
+        count: usize,
+        mut texts: impl Iterator<Item = &'t str>,
+    ) -> io::Result<()> {
+        put_count(self.buffer()?, count);
+        texts.try_for_each(|text| self.buffer().map(|bytes| codec::put_short_text(bytes, text)))
     }
 
     fn flush_buffer(&mut self) -> io::Result<()> {

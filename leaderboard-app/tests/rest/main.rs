@@ -22,6 +22,7 @@ mod ranges;
 mod rankings;
 #[path = "../common/response.rs"]
 mod response;
+mod seasons;
 mod slow;
 #[path = "../common/slow.rs"]
 mod slow_clients;

@@ -58,6 +58,7 @@ routes! {
     CHANGE_BOARD: PATCH "/v1/boards/{board}" Some(Admin), Write;
     DELETE_BOARD: DELETE "/v1/boards/{board}" Some(Admin), Write;
     LIST_SEASONS: GET "/v1/boards/{board}/seasons" Some(Read), Read;
+    CHANGE_SEASON: POST "/v1/boards/{board}/seasons/{season}" Some(Admin), Write;
     SUBMIT_SCORES: POST "/v1/boards/{board}/scores" Some(Submit), Write;
     IMPORT: POST "/v1/boards/{board}/import" Some(Submit), Upload;
     EXPORT: GET "/v1/boards/{board}/export" Some(Read), Stream;
@@ -73,6 +74,9 @@ routes! {
     AROUND: GET "/v1/boards/{board}/players/{player}/around" Some(Read), Read;
     RENAME_PLAYER: PATCH "/v1/players/{player}" Some(Admin), Write;
     REMOVE_PLAYER_EVERYWHERE: DELETE "/v1/players/{player}" Some(Admin), Write;
+    LIST_BANS: GET "/v1/bans" Some(Admin), Read;
+    BAN: PUT "/v1/bans/{player}" Some(Admin), Write;
+    UNBAN: DELETE "/v1/bans/{player}" Some(Admin), Write;
 
     CLUSTER: GET "/v1/cluster" Some(Read), Read;
     CLUSTER_EVENTS: GET "/v1/cluster/events" Some(Read), Stream;

@@ -38,7 +38,7 @@ struct Cluster {
     cluster: String,
     /// Distinguishes clusters, also those with one name; `null` until this node belongs to one.
     cluster_id: Option<String>,
-    /// The log does not name the data directories of all members yet.
+    /// The log does not name the data directories of all voters yet.
     bootstrapping: bool,
     /// Set while this node is empty and waits to be added: `new_member`, or `replacement` if the
     /// member with its number must be removed first.
@@ -270,7 +270,7 @@ fn is_bootstrapping(status: &NodeStatus) -> bool {
     let members = &status.raft.membership;
     members.nodes().nth(1).is_some()
         && status.awaits_upgrade.is_none()
-        && members.nodes().any(|id| members.directory(id).is_none())
+        && members.voters().iter().any(|id| members.directory(*id).is_none())
 }
 
 fn member_status(

@@ -22,7 +22,7 @@ use crate::rest::support::api::Api;
 use crate::rest::support::path;
 use crate::rest::support::problem::{Code, Problem};
 use crate::rest::support::request::Deadline;
-use crate::rest::support::write::{Veto, WriteOptions};
+use crate::rest::support::write::{Veto, WriteOptions, WriteResult};
 
 /// `PUT /v1/boards/{board}/players/{player}`: sets the player's score in one ranking.
 pub(super) async fn set_score(api: Arc<Api>, mut request: Request) -> Result<Response, Problem> {
@@ -41,9 +41,13 @@ pub(super) async fn set_score(api: Arc<Api>, mut request: Request) -> Result<Res
     };
     let change = Change::SetScore { board: board.as_str(), season, score: sent.submission() };
     let decided = writing.propose_with_veto(&api, &change, veto).await?;
-    let position = decided.position();
-    let receipt = decided.single_outcome(&board, |outcome| sent.to_receipt(outcome, position))?;
-    Ok(decided.respond(&receipt))
+    let decided = unless_sealed(decided)?;
+    Ok(decided.respond(&sent.receipt_of(&decided, &board)?))
+}
+
+fn unless_sealed(decided: WriteResult) -> Result<WriteResult, Problem> {
+    let detail = "The ranks of a sealed season are final.";
+    decided.unless_refused(Refusal::SeasonOver, Code::SeasonSealed, detail)
 }
 
 /// Vetoes a correction that would remove other players from an ended season: it kept them when the
@@ -58,7 +62,10 @@ async fn check_capacity(
     let state = api.raft.read_within(Consistency::Linearizable, deadline.remaining()).await;
     let state = state.map_err(Problem::from_read_error)?;
     let Some(board) = state.board(board) else { return Ok(None) };
-    let players = board.season(season).filter(|it| !it.is_open()).map_or(0, |it| it.scores().len());
+    let players = board
+        .season(season)
+        .filter(|it| !it.is_open() && it.seal().is_none())
+        .map_or(0, |it| it.scores().len());
     let capacity = board.rules().capacity.map(NonZeroU64::get);
     Ok(capacity.filter(|capacity| players > *capacity).map(|capacity| {
         let detail = format!(
@@ -74,11 +81,11 @@ async fn check_capacity(
 /// A removed player.
 #[derive(Serialize, JsonSchema)]
 #[schemars(rename = "RemovedPlayer")]
-struct Removed<'a> {
+pub(super) struct Removed<'a> {
     /// The name of the player.
-    player: &'a str,
+    pub(super) player: &'a str,
     /// The number of boards that had the player.
-    boards: u64,
+    pub(super) boards: u64,
 }
 
 /// `DELETE /v1/boards/{board}/players/{player}`: removes the player from the board and its seasons,
@@ -122,7 +129,7 @@ async fn propose_removal(
     player: &str,
     change: &Change<'_>,
 ) -> Result<Response, Problem> {
-    let decided = writing.propose(api, change).await?;
+    let decided = unless_sealed(writing.propose(api, change).await?)?;
     let boards = decided.single_outcome(board, |outcome| match outcome {
         Outcome::PlayerRemoved { boards } => Ok(boards),
         refusal => Err(refusal),
@@ -175,7 +182,12 @@ pub(super) fn describe(document: &mut Document) {
         .json_body(true, &score, &json!({ "corrected": { "value": { "score": 10 } } }))
         .conditional_write()
         .error_codes(&[Code::CrossOrigin, Code::InvalidName, Code::ScoreOutOfBounds])
-        .error_codes(&[Code::MetadataTooLong, Code::TooManyPlayers])
+        .error_codes(&[
+            Code::MetadataTooLong,
+            Code::TooManyPlayers,
+            Code::SeasonSealed,
+            Code::PlayerBanned,
+        ])
         .json_response(StatusCode::OK, "The score is set", &Receipt::EXAMPLE)
         .finish();
     let removed = Removed { player: "alice", boards: 1 };
@@ -188,7 +200,13 @@ pub(super) fn describe(document: &mut Document) {
         )
         .query("season", season, &name)
         .conditional_write()
-        .error_codes(&[Code::CrossOrigin, Code::InvalidName, Code::OutOfRange, Code::UnknownSeason])
+        .error_codes(&[
+            Code::CrossOrigin,
+            Code::InvalidName,
+            Code::OutOfRange,
+            Code::UnknownSeason,
+            Code::SeasonSealed,
+        ])
         .json_response(StatusCode::OK, "The player was removed", &removed)
         .finish();
     document
@@ -197,7 +215,7 @@ pub(super) fn describe(document: &mut Document) {
             "removePlayerEverywhere",
             "Remove a player from all boards",
         )
-        .with_description("Also from all seasons, including those that have ended.")
+        .with_description("Also from seasons that have ended. In a sealed one the row stays, without name and metadata.")
         .conditional_write()
         .error_codes(&[Code::CrossOrigin])
         .json_response(StatusCode::OK, "The player was removed", &removed)

@@ -4,6 +4,8 @@
 //! memory: any node can continue there, whatever has changed in between. It also contains the
 //! season, and the page's log index, so that the next page is not older, whichever node returns it.
 
+use std::ops::Range;
+
 use http::header::LINK;
 use http::{HeaderName, HeaderValue};
 use leaderboard_app_http::hex;
@@ -16,19 +18,18 @@ const VERSION: u8 = 2;
 /// Version, score, sequence number, index, season, check.
 const BYTES: usize = 1 + 8 + 8 + 8 + 8 + 4;
 
-/// Up to `count` rows after a place, and the place of the last one if more follow.
+/// Up to `count` rows of these `positions`, after a place, and the place of the last one if more
+/// follow.
 pub(super) fn page(
     scores: Scores<'_>,
-    count: usize,
+    positions: Range<u64>,
+    count: u64,
     after: Option<Place>,
 ) -> (Vec<Row<'_>>, Option<Place>) {
-    let mut rows: Vec<_> = match after {
-        None => scores.rows_at(0).take(count + 1).collect(),
-        Some(place) => scores.rows_after(place).take(count + 1).collect(),
-    };
-    let has_next = rows.len() > count;
-    rows.truncate(count);
-    let end = rows.last().filter(|_| has_next).map(|row| row.place);
+    let first = positions.start.max(after.map_or(0, |place| scores.position_of(place).1));
+    let left = positions.end.min(scores.len()).saturating_sub(first);
+    let rows: Vec<_> = scores.rows_at(first).take(left.min(count) as usize).collect();
+    let end = rows.last().filter(|_| left > count).map(|row| row.place);
     (rows, end)
 }
 

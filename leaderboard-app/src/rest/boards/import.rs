@@ -26,7 +26,7 @@ use crate::rest::support::params::Params;
 use crate::rest::support::problem::{Code, Problem};
 use crate::rest::support::request::Deadline;
 use crate::rest::support::response::json as json_response;
-use crate::rest::support::write::{WriteOptions, mark_unrecorded, refusal_to_problem};
+use crate::rest::support::write::{WriteOptions, mark_unrecorded, score_refusal_to_problem};
 use crate::rest::support::{path, request};
 
 /// The media types of files. A page of another site cannot send any of them unasked.
@@ -127,7 +127,7 @@ pub(super) async fn import(api: Arc<Api>, request: Request) -> Result<Response, 
         if let Some(refusal) = decided.replies.single() {
             // The same request would be refused again, or count twice.
             return Err(decided.annotate_problem(partial_import_problem(
-                refusal_to_problem(refusal, &board),
+                score_refusal_to_problem(refusal, &board),
                 counted,
                 false,
             )));
@@ -136,7 +136,7 @@ pub(super) async fn import(api: Arc<Api>, request: Request) -> Result<Response, 
             match outcome {
                 Outcome::Added(_) | Outcome::NotImproved(_) => counted += 1,
                 refusal => {
-                    let problem = refusal_to_problem(*refusal, &board);
+                    let problem = score_refusal_to_problem(*refusal, &board);
                     refused.add(RefusedRow::from_row(row, problem.code_and_detail().1));
                 }
             }
@@ -317,7 +317,7 @@ mod tests {
         let no_leader = ProposeError::NotApplied(NotApplied::NoLeader);
         for problem in [
             Problem::from_write_error(&no_leader, true),
-            refusal_to_problem(Outcome::UnknownBoard, &BoardId::new("b").unwrap()),
+            score_refusal_to_problem(Outcome::UnknownBoard, &BoardId::new("b").unwrap()),
         ] {
             let first = problem_json(&partial_import_problem(problem.clone(), 0, true)).await;
             assert_eq!(first["outcome"], "not_applied");

@@ -1,13 +1,14 @@
 //! Parts of a ranking: the top and the pages after it, a range of ranks, a player's neighbours.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use http::StatusCode;
 use leaderboard_app_http::body::{Request, Response};
 use leaderboard_app_http::openapi::Document;
 use leaderboard_app_http::routes;
-use leaderboard_app_state::ranking::standings::{Place, Row};
-use leaderboard_app_state::types::Score;
+use leaderboard_app_state::ranking::standings::{Row, Scores};
+use leaderboard_app_state::types::{BoardId, Score};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -63,20 +64,9 @@ pub(super) async fn get_top(api: Arc<Api>, request: Request) -> Result<Response,
     let mut params =
         Params::from_query(request.uri().query(), &["n", "cursor", "season", PARAMETER])?;
     let looking = RankingQuery::from_request(&request, &mut params, api.request_timeout)?;
-    let rows = params.integer("n", 1..=ROWS_MAX)?.unwrap_or(ROWS);
-    let cursor = params.text("cursor")?.map(|text| cursor::decode(&board, &text));
-    let cursor = cursor.map(|cursor| cursor.ok_or_else(invalid_cursor)).transpose()?;
-    let in_link = looking.link_param();
-    let looking = match cursor {
-        None => looking,
-        Some(cursor) => looking.with_min_index(cursor.index),
-    };
-    let page = |view: RankingView<'_>| {
-        let after = cursor.map(|cursor| cursor.place_in(view.season).ok_or_else(invalid_cursor));
-        let rows = usize::try_from(rows).expect("at most 1000");
-        Ok(page_response(view, rows, after.transpose()?, &in_link))
-    };
-    looking.respond(&api, &board, page).await
+    let rows = params.integer("n", 1..=ROWS_MAX)?.unwrap_or(ROWS).unsigned_abs();
+    let all = |_: Scores<'_>| 0..u64::MAX;
+    respond_with_page(&api, &board, (looking, params), (rows, &format!("top?n={rows}")), all).await
 }
 
 fn invalid_cursor() -> Problem {
@@ -87,44 +77,60 @@ fn invalid_cursor() -> Problem {
     )
 }
 
-/// A page, and a link to the next one, which contains `link_param`.
-fn page_response(
-    view: RankingView<'_>,
-    rows: usize,
-    after: Option<Place>,
-    in_link: &str,
-) -> Response {
-    let (page, end) = cursor::page(view.scores, rows, after);
-    let next = end.map(|end| {
-        let encode = |text| utf8_percent_encode(text, PLAIN);
-        // By the season's own name, so that the next page still exists when another week has begun.
-        let season = view.season.map(|season| format!("&season={}", encode(season)));
-        let cursor = Cursor::new(end, view.season, view.index);
-        let cursor = cursor::encode(view.board.id(), cursor);
-        let season = season.unwrap_or_default();
-        // Relative, because a proxy may have the service below any path.
-        format!("top?n={rows}{season}&cursor={cursor}{in_link}")
-    });
-    let window = Window::from_rows(view, page.into_iter());
-    let mut response = json(&Page { window, next: next.as_deref() });
-    response.headers_mut().extend(next.as_deref().map(cursor::next_link_header));
-    response
+/// Responds with up to `rows` of the `positions`, after the cursor. The link to the next page begins
+/// with `address`, which is relative because a proxy may have the service below any path.
+async fn respond_with_page(
+    api: &Api,
+    board: &BoardId,
+    (looking, mut params): (RankingQuery, Params),
+    (rows, address): (u64, &str),
+    positions: impl FnOnce(Scores<'_>) -> Range<u64>,
+) -> Result<Response, Problem> {
+    let cursor = params.text("cursor")?.map(|text| cursor::decode(board, &text));
+    let cursor = cursor.map(|cursor| cursor.ok_or_else(invalid_cursor)).transpose()?;
+    let in_link = looking.link_param();
+    let looking = match cursor {
+        None => looking,
+        Some(cursor) => looking.with_min_index(cursor.index),
+    };
+    let page = |view: RankingView<'_>| {
+        let after = cursor.map(|cursor| cursor.place_in(view.season).ok_or_else(invalid_cursor));
+        let (page, end) =
+            cursor::page(view.scores, positions(view.scores), rows, after.transpose()?);
+        let next = end.map(|end| {
+            // By the season's own name, so that the next page still exists when another week has begun.
+            let season =
+                view.season.map(|it| format!("&season={}", utf8_percent_encode(it, PLAIN)));
+            let cursor = cursor::encode(board, Cursor::new(end, view.season, view.index));
+            format!("{address}{}&cursor={cursor}{in_link}", season.unwrap_or_default())
+        });
+        let window = Window::from_rows(view, page.into_iter());
+        let mut response = json(&Page { window, next: next.as_deref() });
+        response.headers_mut().extend(next.as_deref().map(cursor::next_link_header));
+        Ok(response)
+    };
+    looking.respond(api, board, page).await
 }
 
 /// `GET /v1/boards/{board}/ranks`: the rows from one rank to another, both included.
 pub(super) async fn get_rank_range(api: Arc<Api>, request: Request) -> Result<Response, Problem> {
     let board = path::board(&request)?;
-    let mut params =
-        Params::from_query(request.uri().query(), &["from", "to", "season", PARAMETER])?;
+    let allowed = &["from", "to", "by", "n", "cursor", "season", PARAMETER];
+    let mut params = Params::from_query(request.uri().query(), allowed)?;
     let looking = RankingQuery::from_request(&request, &mut params, api.request_timeout)?;
-    let from = params.integer("from", 1..=Score::MAX.get())?.unwrap_or(1);
-    let to = params.integer("to", from..=from + ROWS_MAX - 1)?.unwrap_or(from + ROWS - 1);
-    let window = |view: RankingView<'_>| {
-        let rows = view.scores.rows_at(from.unsigned_abs() - 1);
-        let count = usize::try_from(to - from + 1).expect("at most 1000");
-        Ok(json(&Window::from_rows(view, rows.take(count))))
+    let last = Score::MAX.get();
+    let from = params.integer("from", 1..=last)?.unwrap_or(1);
+    let to = params.integer("to", from..=last)?.unwrap_or(last.min(from + ROWS - 1)).unsigned_abs();
+    let rows = params.integer("n", 1..=ROWS_MAX)?.unwrap_or(ROWS_MAX).unsigned_abs();
+    let (from, by) = (from.unsigned_abs(), params.text("by")?.unwrap_or_else(|| "rank".to_owned()));
+    let positions: fn(Scores<'_>, u64) -> u64 = match &*by {
+        "rank" => |scores, rank| scores.count_before_rank(rank),
+        "position" => |_, position| position - 1,
+        _ => return Err(Problem::client_error(Code::OutOfRange, "`by` must be rank or position.")),
     };
-    looking.respond(&api, &board, window).await
+    let address = format!("ranks?from={from}&to={to}&by={by}&n={rows}");
+    let range = |scores: Scores<'_>| positions(scores, from)..positions(scores, to + 1);
+    respond_with_page(&api, &board, (looking, params), (rows, &address), range).await
 }
 
 /// `GET /v1/boards/{board}/players/{player}/around`: a player and the neighbours.
@@ -165,11 +171,16 @@ pub(super) fn describe(document: &mut Document) {
         .finish();
     let ranks = document.operation(&routes::RANKS, "ranks", "Get a range of ranks");
     describe_season(ranks)
-        .with_description("Both ranks are included; at most 1,000 players.")
+        .with_description("Both ranks are included, with all players who share them. `next` leads to the next page.")
         .query("from", "First rank; default 1.", &number(1, Score::MAX.get()))
         .query("to", "Last rank; default 9 more than `from`.", &number(1, Score::MAX.get()))
+        .query("by", "`position` counts rows instead of ranks.", &json!({ "enum": ["rank", "position"] }))
+        .query("n", "Players per page; default 1,000.", &number(1, ROWS_MAX))
+        .query("cursor", "End of the previous page, from its `next`.", &json!({ "type": "string" }))
         .board_read()
-        .json_response(StatusCode::OK, "The players in this range", &rows())
+        .paginated()
+        .error_codes(&[Code::InvalidCursor])
+        .json_response(StatusCode::OK, "A page", &Page { window: rows(), next: None })
         .finish();
     let around =
         document.operation(&routes::AROUND, "around", "Get a player and the neighbouring ranks");

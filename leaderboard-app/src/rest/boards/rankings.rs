@@ -137,7 +137,7 @@ fn page_response(
     after: Option<Place>,
     in_link: &str,
 ) -> Response {
-    let (page, end) = cursor::page(board.all_time(), rows, after);
+    let (page, end) = cursor::page(board.all_time(), 0..u64::MAX, rows as u64, after);
     let mut response = json(&page.into_iter().map(RowJson::from).collect::<Vec<_>>());
     response.headers_mut().extend(end.map(|end| {
         let cursor = cursor::encode(board.id(), Cursor::new(end, None, index));

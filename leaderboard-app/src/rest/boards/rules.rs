@@ -1,10 +1,14 @@
 //! The rules of a board, as requests contain them.
 
 use std::num::NonZeroU64;
+use std::ops::RangeInclusive;
 
-use leaderboard_app_state::calendar::Window;
+use leaderboard_app_state::calendar::{WeekStart, Window};
+use leaderboard_app_state::extra_rules::{
+    DECIMALS_MAX, ExtraRules, ExtraRulesChange, SEAL_AFTER_MAX, ScoreFormat, UTC_OFFSETS,
+};
 use leaderboard_app_state::rules::{
-    Bounds, METADATA_BYTES_MAX, OPERATORS, ORDERS, RANKINGS, RulesChange, SEASONS_KEPT_MAX,
+    Bounds, METADATA_BYTES_MAX, OPERATORS, ORDERS, RANKINGS, Rules, RulesChange, SEASONS_KEPT_MAX,
     SeasonName,
 };
 use leaderboard_app_state::types::{NAME_BYTES_MAX, Score};
@@ -27,16 +31,19 @@ pub(super) const NAMES: &[&str] = &[
     "windows",
     "season",
     "seasons_kept",
+    "utc_offset_minutes",
+    "week_start",
+    "season_until_ms",
+    "seal_after_seconds",
+    "submission_bounds",
+    "format",
+    "decimals",
 ];
 
 /// Parses the rules that are given.
 pub(super) fn read(params: &mut Params) -> Result<RulesChange, Problem> {
-    let capacity = if params.take_null("capacity") {
-        Some(None)
-    } else {
-        let capacity = params.integer("capacity", 1..=Score::MAX.get())?;
-        capacity.map(|capacity| NonZeroU64::new(capacity.unsigned_abs()))
-    };
+    let capacity =
+        nullable(params, "capacity", 1..=Score::MAX.get())?.map(|it| NonZeroU64::new(it?));
     let season = if params.take_null("season") {
         Some(None)
     } else {
@@ -50,12 +57,39 @@ pub(super) fn read(params: &mut Params) -> Result<RulesChange, Problem> {
         order: enum_param(params, "order")?,
         ranking: enum_param(params, "ranking")?,
         capacity,
-        bounds: bounds(params)?,
+        bounds: bounds(params, "bounds")?,
         metadata_bytes_max: u16_param(params, "metadata_bytes_max", METADATA_BYTES_MAX)?,
         windows: windows.transpose()?,
         season,
         seasons_kept: u16_param(params, "seasons_kept", SEASONS_KEPT_MAX)?,
     })
+}
+
+/// Parses the extra rules that are given.
+pub(super) fn read_extra(params: &mut Params) -> Result<ExtraRulesChange, Problem> {
+    let mut change = ExtraRulesChange::default();
+    change.utc_offset_minutes =
+        params.integer("utc_offset_minutes", UTC_OFFSETS)?.map(|it| it as i16);
+    change.week_start = enum_param(params, "week_start")?;
+    change.season_until_ms = nullable(params, "season_until_ms", 0..=Score::MAX.get())?;
+    let seconds = nullable(params, "seal_after_seconds", 0..=SEAL_AFTER_MAX)?;
+    change.seal_after_seconds = seconds.map(|it| it.map(|seconds| seconds as u32));
+    change.submission_bounds = bounds(params, "submission_bounds")?;
+    change.format = enum_param(params, "format")?;
+    change.decimals = params.integer("decimals", 0..=DECIMALS_MAX)?.map(|it| it as u8);
+    Ok(change)
+}
+
+/// A number that is not negative, or `null`.
+fn nullable(
+    params: &mut Params,
+    name: &str,
+    range: RangeInclusive<i64>,
+) -> Result<Option<Option<u64>>, Problem> {
+    if params.take_null(name) {
+        return Ok(Some(None));
+    }
+    Ok(params.integer(name, range)?.map(|number| Some(number.unsigned_abs())))
 }
 
 fn enum_param<T: for<'a> Deserialize<'a>>(
@@ -76,18 +110,19 @@ fn u16_param(params: &mut Params, name: &str, max: u16) -> Result<Option<u16>, P
     Ok(number.map(|number| u16::try_from(number).expect("it was checked against the most")))
 }
 
-fn bounds(params: &mut Params) -> Result<Option<Bounds>, Problem> {
-    if params.take_null("bounds") {
+/// A missing end is no limit.
+fn bounds(params: &mut Params, name: &'static str) -> Result<Option<Bounds>, Problem> {
+    if params.take_null(name) {
         return Ok(Some(Bounds::default()));
     }
-    let Some(mut given) = params.object("bounds", &["min", "max"])? else { return Ok(None) };
-    let mut bound = |name| given.score(name)?.ok_or_else(|| given.missing_error(name));
-    let bounds = Bounds { min: bound("min")?, max: bound("max")? };
-    if bounds.min > bounds.max {
-        let detail = "`bounds.min` is higher than `bounds.max`.";
+    let Some(mut given) = params.object(name, &["min", "max"])? else { return Ok(None) };
+    let (min, max) =
+        (given.score("min")?.unwrap_or(Score::MIN), given.score("max")?.unwrap_or(Score::MAX));
+    if min > max {
+        let detail = format!("`{name}.min` is higher than `{name}.max`.");
         return Err(Problem::client_error(Code::InvalidRules, detail));
     }
-    Ok(Some(bounds))
+    Ok(Some(Bounds { min, max }))
 }
 
 fn season_name(params: &Params, name: &str) -> Result<SeasonName, Problem> {
@@ -100,11 +135,9 @@ fn season_name(params: &Params, name: &str) -> Result<SeasonName, Problem> {
 /// The schema of the object that [`read`] parses.
 pub(super) fn schema() -> Value {
     let score = json!({ "type": "integer", "minimum": Score::MIN, "maximum": Score::MAX });
-    let small = |max| json!({ "type": "integer", "minimum": 0, "maximum": max });
     let bounds = json!({
         "type": ["object", "null"],
         "properties": { "min": score, "max": score },
-        "required": ["min", "max"],
         "additionalProperties": false,
     });
     let windows =
@@ -115,40 +148,75 @@ pub(super) fn schema() -> Value {
         "maxLength": NAME_BYTES_MAX,
         "pattern": r"^[^\x00-\x1f\x7f-\x9f0-9][^\x00-\x1f\x7f-\x9f]*$",
     });
-    let properties = json!({
-        "operator": { "enum": OPERATORS, "description": "How a new score changes the player's score." },
-        "order": { "enum": ORDERS, "description": "`desc`: high scores first. `asc`: low scores first." },
-        "ranking": { "enum": RANKINGS, "description": "How equal scores are ranked: 1234, 1224 or 1223." },
-        "capacity": {
-            "type": ["integer", "null"], "minimum": 1, "maximum": Score::MAX,
-            "description": "Keep only this many of the best players. Others are forgotten, and start again from nothing.",
-        },
-        "bounds": bounds,
-        "metadata_bytes_max": small(METADATA_BYTES_MAX),
-        "windows": windows,
-        "season": season,
-        "seasons_kept": small(SEASONS_KEPT_MAX),
+    let number = |range: RangeInclusive<i64>| json!({ "type": "integer", "minimum": range.start(), "maximum": range.end() });
+    let or_null = |min, max| json!({ "type": ["integer", "null"], "minimum": min, "maximum": max });
+    let rules = [
+        (json!({ "enum": OPERATORS }), "How a new score changes the player's score."),
+        (json!({ "enum": ORDERS }), "`desc`: high scores first. `asc`: low scores first."),
+        (json!({ "enum": RANKINGS }), "How equal scores are ranked: 1234, 1224 or 1223."),
+        (
+            or_null(1, Score::MAX.get()),
+            "Keep only this many of the best players. Others are forgotten, and start again from nothing.",
+        ),
+        (
+            bounds.clone(),
+            "The range of a player's score, in each ranking: also of a sum of all time.",
+        ),
+        (number(0..=METADATA_BYTES_MAX.into()), "The longest metadata of a score."),
+        (windows, "The seasons that the calendar begins and ends."),
+        (season, "The open named season. Another name, or `null`, ends it."),
+        (
+            number(0..=SEASONS_KEPT_MAX.into()),
+            "How many ended seasons of each kind stay; older ones are discarded, even if sealed.",
+        ),
+        (
+            number(UTC_OFFSETS),
+            "The time zone of `windows`, east of UTC: 540 for Tokyo. No summer time.",
+        ),
+        (json!({ "enum": WeekStart::ALL }), "The first day of a week."),
+        (or_null(0, Score::MAX.get()), "When `season` ends by itself, in milliseconds since 1970."),
+        (
+            or_null(0, SEAL_AFTER_MAX),
+            "Seal each season this long after its end, also those that have ended already.",
+        ),
+        (bounds, "The range of one submitted score."),
+        (
+            json!({ "enum": [ScoreFormat::Number, ScoreFormat::Time] }),
+            "How pages and commands show a score; a `time` is in seconds.",
+        ),
+        (
+            number(0..=DECIMALS_MAX),
+            "How many digits of a score are shown as decimals: with 3, 71255 is 71.255.",
+        ),
+    ];
+    let defaults = [json!(Rules::default()), json!(ExtraRules::default())];
+    let properties = NAMES.iter().zip(rules).map(|(name, (mut schema, description))| {
+        // No `default`: generated clients would send it with each `PATCH`.
+        let default = defaults.iter().find_map(|rules| rules.get(name)).unwrap_or(&Value::Null);
+        let default = if default.is_object() { &Value::Null } else { default };
+        schema["description"] = format!("{description} Default: `{default}`.").into();
+        (*name, schema)
     });
-    json!({ "type": "object", "properties": properties, "additionalProperties": false })
+    json!({ "type": "object", "properties": Value::from_iter(properties), "additionalProperties": false })
 }
 
 pub(super) fn examples() -> Value {
     json!({
         "best of the week": { "value": { "windows": ["week"] } },
-        "race": { "value": { "order": "asc", "bounds": { "min": 0, "max": 3_600_000 } } },
+        "race": { "value": { "order": "asc", "bounds": { "min": 0 }, "format": "time", "decimals": 3 } },
         "best hundred": { "value": { "operator": "best", "capacity": 100 } },
     })
 }
 
 #[cfg(test)]
 mod tests {
-    use leaderboard_app_state::rules::Rules;
-
     use super::*;
 
     #[test]
     fn every_board_rule_is_parsed_and_in_schema() {
-        let rules = serde_json::to_value(Rules::default()).unwrap();
+        let mut rules = json!(Rules::default());
+        let Value::Object(extra) = json!(ExtraRules::default()) else { panic!("it is a struct") };
+        rules.as_object_mut().unwrap().extend(extra);
         let mut names: Vec<_> = NAMES.to_vec();
         names.sort_unstable();
         for object in [&rules, &schema()["properties"]] {
@@ -163,5 +231,6 @@ mod tests {
             (&Rules::default()).into(),
             "what is told can be sent"
         );
+        assert_eq!(read_extra(&mut params).unwrap(), ExtraRules::default().into());
     }
 }

@@ -23,7 +23,9 @@ use crate::rest::support::path;
 use crate::rest::support::problem::{Code, Problem};
 use crate::rest::support::request::Deadline;
 use crate::rest::support::response::json;
-use crate::rest::support::write::{WriteOptions, mark_unrecorded, refusal_to_problem};
+use crate::rest::support::write::{
+    WriteOptions, WriteResult, mark_unrecorded, refusal_to_problem, score_refusal_to_problem,
+};
 
 /// The result of a submitted score.
 #[derive(Serialize, JsonSchema)]
@@ -178,11 +180,17 @@ impl ParsedScore {
         Submission { player: player.as_str(), score: *score, metadata: metadata.as_deref() }
     }
 
-    pub(super) fn to_receipt(
+    /// The receipt if this was the only score.
+    pub(super) fn receipt_of(
         &self,
-        outcome: Outcome,
-        position: LogPosition,
-    ) -> Result<Receipt<'_>, Outcome> {
+        decided: &WriteResult,
+        board: &BoardId,
+    ) -> Result<Receipt<'_>, Problem> {
+        self.to_receipt(decided.outcome(), decided.position())
+            .map_err(|refusal| decided.annotate_problem(score_refusal_to_problem(refusal, board)))
+    }
+
+    fn to_receipt(&self, outcome: Outcome, position: LogPosition) -> Result<Receipt<'_>, Outcome> {
         let (improved, receipt) = match outcome {
             Outcome::Added(receipt) => (true, receipt),
             Outcome::NotImproved(receipt) => (false, receipt),
@@ -206,7 +214,7 @@ impl ParsedScore {
             Ok(receipt) => Settled::Counted(receipt),
             Err(refusal) => {
                 let (player, problem) =
-                    (Some(self.player.as_str()), refusal_to_problem(refusal, board));
+                    (Some(self.player.as_str()), score_refusal_to_problem(refusal, board));
                 Settled::Refused(Refused { player, error: Reason::from_problem(&problem) })
             }
         }
@@ -230,8 +238,7 @@ pub(super) async fn submit(api: Arc<Api>, request: Request) -> Result<Response, 
     let scores = vec![sent.submission()];
     let change = Change::Submit { board: board.as_str(), season: season.as_deref(), scores };
     let decided = writing.propose(&api, &change).await?;
-    let position = decided.position();
-    let receipt = decided.single_outcome(&board, |outcome| sent.to_receipt(outcome, position))?;
+    let receipt = sent.receipt_of(&decided, &board)?;
     Ok(decided.respond(&Told::One(receipt)))
 }
 
@@ -371,6 +378,7 @@ pub(super) fn describe(document: &mut Document) {
         .error_codes(&[
             Code::ConflictingParameters,
             Code::SeasonOver,
+            Code::PlayerBanned,
             Code::ScoreOutOfBounds,
             Code::MetadataTooLong,
         ])

@@ -112,7 +112,8 @@ pub(super) struct Head<'a> {
 pub(super) struct RowJson<'a> {
     /// 1 is the best.
     pub(super) rank: u64,
-    pub(super) player: &'a str,
+    /// `null` for a player who was erased from a sealed season.
+    pub(super) player: Option<&'a str>,
     pub(super) score: i64,
     /// The metadata that was submitted with the score, if any.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -124,13 +125,15 @@ impl Head<'static> {
 }
 
 impl RowJson<'static> {
-    pub(super) const EXAMPLE: Self = Self { rank: 1, player: "alice", score: 10, metadata: None };
+    pub(super) const EXAMPLE: Self =
+        Self { rank: 1, player: Some("alice"), score: 10, metadata: None };
 }
 
 /// Describes the parameter `season`.
 pub(in crate::rest) fn describe_season(operation: Operation<'_>) -> Operation<'_> {
     let description = "`all` (default), `day`, `week`, `month`, `current` for the season that \
-        was started by name, or a season's name.";
+        was started by name, `previous` for the last that ended (or `previous-day`, `previous-week`, \
+        `previous-month`), or a season's name.";
     let mut name = name_schema();
     name["examples"] = json!(["all", "week"]);
     operation.query("season", description, &name).error_codes(&[Code::UnknownSeason])
@@ -138,9 +141,9 @@ pub(in crate::rest) fn describe_season(operation: Operation<'_>) -> Operation<'_
 
 impl<'a> From<Row<'a>> for RowJson<'a> {
     fn from(row: Row<'a>) -> Self {
-        let Row { rank, player, place, metadata } = row;
+        let Row { rank, place, metadata, .. } = row;
         // Only JSON is accepted, but other versions write to the log too.
         let metadata = metadata.and_then(|metadata| serde_json::from_str(metadata).ok());
-        Self { rank, player, score: place.score.get(), metadata }
+        Self { rank, player: row.name(), score: place.score.get(), metadata }
     }
 }

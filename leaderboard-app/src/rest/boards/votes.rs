@@ -12,7 +12,7 @@ use leaderboard_app_state::board::Submission;
 use leaderboard_app_state::idempotency::{Idempotency, IdempotencyKey};
 use leaderboard_app_state::log::change::Change;
 use leaderboard_app_state::log::command::{AddVote, Command};
-use leaderboard_app_state::reply::{Outcome, Receipt};
+use leaderboard_app_state::reply::{Outcome, Receipt, Refusal};
 use leaderboard_app_state::types::{BoardId, Player, Score};
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -122,6 +122,9 @@ fn refusal_to_problem(player: &Player, why: Outcome) -> Problem {
             "The Idempotency-Key was used for a different vote; use a new one for each vote."
                 .to_owned(),
         ),
+        Outcome::Refused(Refusal::UnknownPlayer) => {
+            (Code::PlayerBanned, format!("{player} is banned."))
+        }
         Outcome::UnknownBoard => (Code::Internal, "The board does not exist.".to_owned()),
         _ => {
             // Nodes of a newer version may have understood the command.
@@ -160,7 +163,7 @@ pub(crate) fn describe(document: &mut Document) {
         )
         .request_body(true, &content)
         .idempotent_write()
-        .error_codes(&[Code::ConditionFailed, Code::InvalidName, Code::ScoreOutOfBounds])
+        .error_codes(&[Code::ConditionFailed, Code::InvalidName, Code::ScoreOutOfBounds, Code::PlayerBanned])
         .json_response(
             StatusCode::OK,
             "The vote counts",

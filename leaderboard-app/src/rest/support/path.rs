@@ -6,7 +6,7 @@
 use http::Uri;
 use leaderboard_app_http::body::Request;
 use leaderboard_app_http::routes;
-use leaderboard_app_state::types::{BoardId, NameError, Player};
+use leaderboard_app_state::types::{BoardId, NameError, Player, checked};
 use percent_encoding::percent_decode_str;
 
 use super::params::Params;
@@ -28,6 +28,20 @@ pub(crate) fn player(request: &mut Request) -> Result<Player, Problem> {
 /// The segment `{member}` of a path.
 pub(crate) fn member(request: &Request) -> Result<String, Problem> {
     segment(request, "member", |text| Ok(text.to_owned()))
+}
+
+/// The segment `{season}` of a path, and the number of the suffix behind it.
+pub(crate) fn season_and_suffix(
+    request: &Request,
+    suffixes: &[&str],
+) -> Result<(String, usize), Problem> {
+    let text = segment(request, "season", |text| Ok(text.to_owned()))?;
+    let split = suffixes.iter().enumerate().find_map(|(at, it)| Some((text.strip_suffix(it)?, at)));
+    let (season, at) = split.ok_or_else(Problem::unknown_path)?;
+    let season = checked(season).map_err(|error| {
+        Problem::client_error(Code::InvalidName, format!("The season in the path {error}."))
+    })?;
+    Ok((season.to_owned(), at))
 }
 
 /// The segment that stands for a name in the query. Without one there, it is a name as any other.

@@ -8,6 +8,7 @@ use leaderboard_app_http::body::{Body, Request, Response};
 use leaderboard_app_http::headers::IDEMPOTENCY_RECORDED;
 use leaderboard_app_state::idempotency::IdempotencyKey;
 use leaderboard_app_state::leaderboard::Leaderboard;
+use leaderboard_app_state::log::admin::{self, AdminChange, AdminReply, Effects};
 use leaderboard_app_state::log::change::Change;
 use leaderboard_app_state::log::condition::Condition;
 use leaderboard_app_state::reply::{Outcome, Refusal, Replies};
@@ -140,11 +141,31 @@ impl WriteOptions {
             return Err(problem);
         }
         let command = change.encode_v3(self.key.as_ref(), &self.condition, Some(refusal));
-        let decided = self.propose_encoded(api, command, true).await?;
-        match decided.replies.single() == Some(Outcome::Refused(refusal)) {
-            true => Err(decided.annotate_problem(problem)),
-            false => Ok(decided),
+        self.propose_encoded(api, command, true)
+            .await?
+            .unless_vetoed(Some(Veto { refusal, problem }))
+    }
+
+    /// Proposes a change of version 5, like [`Self::propose_with_veto`].
+    pub(crate) async fn propose_admin(
+        &self,
+        api: &Api,
+        change: &AdminChange<'_>,
+        veto: Option<Veto>,
+    ) -> Result<WriteResult, Problem> {
+        if !self.supports_admin(api).await? {
+            return Err(nodes_differ());
         }
+        let command =
+            change.encode(self.key.as_ref(), &self.condition, veto.as_ref().map(|it| it.refusal));
+        self.propose_encoded(api, command, true).await?.unless_vetoed(veto)
+    }
+
+    /// Whether all members know version 5. They do if it is in use, also if this node has not
+    /// heard from all of them since it started.
+    pub(crate) async fn supports_admin(&self, api: &Api) -> Result<bool, Problem> {
+        Ok(api.all_members_support(admin::VERSION.into())
+            || self.read_stale(api).await?.uses_version_5())
     }
 
     async fn propose_encoded(
@@ -154,11 +175,20 @@ impl WriteOptions {
         records_refusal: bool,
     ) -> Result<WriteResult, Problem> {
         let has_key = self.key.is_some();
+        let is_admin = admin::is_admin_command(&command);
         let applied = api.raft.propose_within(command, self.deadline.remaining()).await;
         let applied = applied.map_err(|error| Problem::from_write_error(&error, has_key))?;
-        let replies = Replies::decode(&applied.response);
-        let replies = replies.map_err(|error| Problem::unreadable_reply(error, has_key))?;
-        Ok(WriteResult { is_recorded: replies.replayed || has_key && records_refusal, replies })
+        let reply = match is_admin {
+            true => AdminReply::decode(&applied.response).map(|it| (it.replies, it.effects)),
+            false => Replies::decode(&applied.response).map(|replies| (replies, None)),
+        };
+        let (replies, effects) =
+            reply.map_err(|error| Problem::unreadable_reply(error, has_key))?;
+        Ok(WriteResult {
+            is_recorded: replies.replayed || has_key && records_refusal,
+            replies,
+            effects,
+        })
     }
 
     /// Encodes the change in a version that all members know, and says whether that version records
@@ -176,10 +206,14 @@ impl WriteOptions {
         if change.is_of_v1() && self.condition == Condition::Always {
             return Ok((change.encode(key), true));
         }
-        let detail = "Not all nodes have said that they know this request. Upgrade them all, and \
-            start those that are down.";
-        Err(Problem::client_error(Code::NodesDiffer, detail))
+        Err(nodes_differ())
     }
+}
+
+fn nodes_differ() -> Problem {
+    let detail = "Not all nodes have said that they know this request. Upgrade them all, and \
+            start those that are down.";
+    Problem::client_error(Code::NodesDiffer, detail)
 }
 
 /// A refusal by this node, for a reason that the state machine does not check and that may pass.
@@ -216,6 +250,8 @@ pub(crate) async fn read_object(
 /// The result of a change.
 pub(crate) struct WriteResult {
     pub(crate) replies: Replies,
+    /// The seasons that the change has ended or discarded, if that is known.
+    pub(crate) effects: Option<Effects>,
     /// Whether the result is recorded under an idempotency key, even if it is a refusal.
     is_recorded: bool,
 }
@@ -223,6 +259,24 @@ pub(crate) struct WriteResult {
 impl WriteResult {
     pub(crate) const fn position(&self) -> LogPosition {
         self.replies.position
+    }
+
+    fn unless_vetoed(self, veto: Option<Veto>) -> Result<Self, Problem> {
+        match veto.filter(|veto| self.outcome() == Outcome::Refused(veto.refusal)) {
+            Some(veto) => Err(self.annotate_problem(veto.problem)),
+            None => Ok(self),
+        }
+    }
+
+    /// Fails with this problem if the change was refused with a `refusal` that has another meaning
+    /// for other changes.
+    pub(crate) fn unless_refused(
+        self,
+        refusal: Refusal,
+        code: Code,
+        detail: &str,
+    ) -> Result<Self, Problem> {
+        self.unless_vetoed(Some(Veto { refusal, problem: Problem::client_error(code, detail) }))
     }
 
     /// The outcome of a change that submits at most one score.
@@ -259,6 +313,16 @@ impl WriteResult {
     }
 }
 
+/// Why the state machine has refused a score.
+pub(crate) fn score_refusal_to_problem(refusal: Outcome, board: &BoardId) -> Problem {
+    match refusal {
+        Outcome::Refused(Refusal::UnknownPlayer) => {
+            Problem::client_error(Code::PlayerBanned, "The player is banned.")
+        }
+        refusal => refusal_to_problem(refusal, board),
+    }
+}
+
 /// Why the state machine has refused a change.
 pub(crate) fn refusal_to_problem(refusal: Outcome, board: &BoardId) -> Problem {
     use Refusal as R;
@@ -271,7 +335,7 @@ pub(crate) fn refusal_to_problem(refusal: Outcome, board: &BoardId) -> Problem {
         ),
         Outcome::OutOfBounds { score, delta } => (
             Code::ScoreOutOfBounds,
-            format!("{delta} would exceed the bounds of the board; the current score is {score}."),
+            format!("{delta} would exceed `bounds` or `submission_bounds` of the board; the current score is {score}."),
         ),
         Outcome::Refused(refusal) => match refusal {
             R::MetadataTooLong => (
@@ -279,7 +343,7 @@ pub(crate) fn refusal_to_problem(refusal: Outcome, board: &BoardId) -> Problem {
                 "`metadata` is longer than the `metadata_bytes_max` of the board.".to_owned(),
             ),
             R::InvalidRules => {
-                (Code::InvalidRules, "These rules are not valid for any board.".to_owned())
+                (Code::InvalidRules, "`season_until_ms` needs a `season`, and a time in the future in milliseconds.".to_owned())
             }
             R::BoardOfVotes => (
                 Code::BoardOfVotes,
@@ -295,7 +359,8 @@ pub(crate) fn refusal_to_problem(refusal: Outcome, board: &BoardId) -> Problem {
             ),
             R::SeasonOver => (
                 Code::SeasonOver,
-                "The season is not open. One that the board still lists cannot start again."
+                "The season is not open: it has ended, or never was. `seasons` lists them; one that \
+                 has ended starts again only by `:reopen`."
                     .to_owned(),
             ),
             R::TooManyToDrop => (
@@ -317,11 +382,11 @@ pub(crate) fn refusal_to_problem(refusal: Outcome, board: &BoardId) -> Problem {
                     .to_owned(),
             ),
             R::UnknownSeason => {
-                (Code::UnknownSeason, format!("The board {board} has no such season now."))
+                (Code::UnknownSeason, format!("The board {board} has no such season now. A correction needs the name of an ended one."))
             }
             R::PlayerExists => (
                 Code::PlayerExists,
-                "Another player has the new name; rename or remove that one first.".to_owned(),
+                "Another player has the new name, or it is banned; rename or remove that one first.".to_owned(),
             ),
         },
         _ => {

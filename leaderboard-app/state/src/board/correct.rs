@@ -2,7 +2,7 @@
 
 use super::{ApplyContext, BoardState, SeasonState, Submission, apply_score, place_of};
 use crate::ranking::names::Names;
-use crate::ranking::standings::Standings;
+use crate::ranking::standings::{Standings, placeholder};
 use crate::reply::{Outcome, Refusal};
 use crate::rules::{Operator, Rules};
 
@@ -23,9 +23,9 @@ impl BoardState {
         let rules = Rules { operator: Operator::Latest, ..self.rules.clone() };
         let (standings, is_open) = match season {
             None => (&mut self.all_time, true),
-            Some(name) => match self.season_mut(name) {
-                None => return Outcome::Refused(Refusal::UnknownSeason),
-                Some(season) => {
+            Some(name) => match self.season_to_correct(name) {
+                Err(refusal) => return Outcome::Refused(refusal),
+                Ok(season) => {
                     let is_open = !season.has_ended();
                     (&mut season.standings, is_open)
                 }
@@ -49,8 +49,9 @@ impl BoardState {
         name: &str,
         by: ApplyContext,
     ) -> Outcome {
-        let Some(season) = self.season_mut(season) else {
-            return Outcome::Refused(Refusal::UnknownSeason);
+        let season = match self.season_to_correct(season) {
+            Ok(season) => season,
+            Err(refusal) => return Outcome::Refused(refusal),
         };
         let is_open = !season.has_ended();
         let standings = &mut season.standings;
@@ -76,9 +77,51 @@ impl BoardState {
         }
     }
 
-    fn season_mut(&mut self, name: &str) -> Option<&mut SeasonState> {
+    /// Removes a player from all rankings. In a sealed season the row stays, without name and
+    /// metadata. Returns false if the player was on none.
+    pub(crate) fn erase_player(
+        &mut self,
+        names: &mut Names,
+        (number, name): (u32, &str),
+        by: ApplyContext,
+    ) -> bool {
+        let mut was_there = self.remove_from_open_rankings(number, name, by);
+        for SeasonState { standings, seal, .. } in &mut self.ended {
+            let Some(place) = standings.place(number) else { continue };
+            was_there = true;
+            if seal.is_some() {
+                let placeholder = placeholder(place);
+                standings.set_metadata(number, name, None);
+                standings.rename(
+                    (number, name),
+                    (names.intern(&placeholder), &placeholder),
+                    by.index,
+                );
+            } else {
+                standings.remove(number, name, by.index);
+            }
+            standings.drop_history();
+        }
+        was_there
+    }
+
+    /// Returns false if the player was on none.
+    pub(crate) fn remove_from_open_rankings(
+        &mut self,
+        number: u32,
+        name: &str,
+        by: ApplyContext,
+    ) -> bool {
+        let seasons = self.open.iter_mut().map(|season| &mut season.standings);
+        let rankings = std::iter::once(&mut self.all_time).chain(seasons);
+        rankings.fold(false, |was_there, it| it.remove(number, name, by.index) | was_there)
+    }
+
+    fn season_to_correct(&mut self, name: &str) -> Result<&mut SeasonState, Refusal> {
         let mut seasons = self.open.iter_mut().chain(&mut self.ended);
-        seasons.find(|season| season.matches_name_or_alias(name))
+        let season = seasons.find(|season| season.matches_name_or_alias(name));
+        let season = season.ok_or(Refusal::UnknownSeason)?;
+        if season.seal.is_some() { Err(Refusal::SeasonOver) } else { Ok(season) }
     }
 }
 
@@ -116,7 +159,7 @@ mod tests {
         let mut board = BoardState::new(id, Rules::default(), LogIndex(1));
         let windows = [Window::Day].into_iter().collect();
         let rules = Rules { windows, ..rules };
-        board.change_rules(&names, &RulesChange::from(&rules), u64::MAX, context(1)).unwrap();
+        board.change_rules(&names, &RulesChange::from(&rules), None, u64::MAX, context(1)).unwrap();
         for day in 1..4 {
             board.roll_over_seasons(context(day));
             for player in ["ann", "bea", "cat"] {

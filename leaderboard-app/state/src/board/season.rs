@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
-use raft_state_machine::Timestamp;
+use raft_state_machine::{LogIndex, Timestamp};
 
 use crate::calendar::Window;
+use crate::encoding::digest::Digest;
 use crate::ranking::names::Names;
 use crate::ranking::standings::{Scope, Scores, Standings};
 use crate::rules::Rules;
@@ -33,10 +34,20 @@ impl SeasonKind {
 pub(crate) enum SeasonEnd {
     /// The end is not known.
     Open,
-    /// The calendar ends the season at this time.
+    /// The season will end at this time.
     Planned(Timestamp),
     /// The season ended at this time.
     Ended(Timestamp),
+}
+
+/// The proof that a season's ranks are final. It never changes, and is the same on all nodes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Seal {
+    /// The entry that sealed the season.
+    pub index: LogIndex,
+    /// The digest of the season's ranking at that entry.
+    pub digest: Digest,
 }
 
 /// The state of a season.
@@ -47,6 +58,8 @@ pub(crate) struct SeasonState {
     pub(crate) from: Timestamp,
     pub(crate) until: SeasonEnd,
     pub(crate) standings: Standings,
+    /// Only an ended season has one.
+    pub(crate) seal: Option<Seal>,
 }
 
 impl SeasonState {
@@ -61,7 +74,7 @@ impl SeasonState {
     ) -> Self {
         let name: Arc<str> = Arc::from(name);
         let scope = Scope { board: board.clone(), season: Some(Arc::clone(&name)) };
-        Self { name, kind, from, until, standings: Standings::new(scope, rules) }
+        Self { name, kind, from, until, standings: Standings::new(scope, rules), seal: None }
     }
 
     pub(crate) fn has_name(&self, name: &str) -> bool {
@@ -79,6 +92,22 @@ impl SeasonState {
             _ => return self.has_name(name),
         };
         self.kind == kind && !self.has_ended()
+    }
+
+    /// Whether the calendar gave the season this label, perhaps with a number behind it.
+    pub(crate) fn has_label(&self, label: &str) -> bool {
+        self.name.strip_prefix(label).is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
+    }
+
+    /// The digest of the ranking and of the seal.
+    pub(crate) fn digest(&self) -> Digest {
+        let seal = self.seal.map(|seal| seal.digest.and(Digest::of(seal.index.0.into())));
+        self.standings.digest().and(seal.unwrap_or_default())
+    }
+
+    /// Makes the ranks final, unless they are.
+    pub(crate) fn seal(&mut self, index: LogIndex) {
+        self.seal.get_or_insert(Seal { index, digest: self.standings.digest() });
     }
 
     pub(crate) const fn has_ended(&self) -> bool {
@@ -143,6 +172,12 @@ impl<'a> Season<'a> {
     #[must_use]
     pub const fn is_open(self) -> bool {
         !self.state.has_ended()
+    }
+
+    /// The seal, if the ranks are final.
+    #[must_use]
+    pub const fn seal(self) -> Option<Seal> {
+        self.state.seal
     }
 
     /// The ranking of the season.

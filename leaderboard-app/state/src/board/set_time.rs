@@ -1,9 +1,10 @@
 //! Corrects the seasons of a board when its time is set, perhaps back, because a clock was ahead.
 
 use super::{
-    ApplyContext, BoardState, SeasonEnd, SeasonKind, SeasonState, Submission, apply_score,
-    drop_in_background, place_of,
+    ApplyContext, BoardState, SeasonEnd, SeasonKind, SeasonState, Submission, apply_score, place_of,
 };
+use crate::calendar::Window;
+use crate::discard::drop_in_background;
 use crate::ranking::names::Names;
 use crate::ranking::standings::Standings;
 use crate::rules::Rules;
@@ -21,9 +22,10 @@ impl BoardState {
         if early.is_empty() {
             return self.roll_over_seasons(by);
         }
-        for season in &mut self.ended {
+        let labels = Window::ALL.map(|window| self.span_at(window, by.now).label);
+        for season in self.ended.iter_mut().filter(|season| season.seal.is_none()) {
             if let SeasonKind::Calendar(window) = season.kind
-                && season.has_name(&window.span_at(by.now).label)
+                && season.has_label(&labels[window as usize])
             {
                 season.until = SeasonEnd::Ended(by.now);
             }
@@ -68,7 +70,6 @@ mod tests {
 
     use super::*;
     use crate::board::DROPPED_AT_ONCE;
-    use crate::calendar::Window;
     use crate::rules::{Operator, RulesChange};
     use crate::types::{BoardId, Score};
 
@@ -92,7 +93,7 @@ mod tests {
             let rules = Rules { operator, windows, seasons_kept: 400, ..Rules::default() };
             let by = life.context(0);
             life.board
-                .change_rules(&life.names, &RulesChange::from(&rules), DROPPED_AT_ONCE, by)
+                .change_rules(&life.names, &RulesChange::from(&rules), None, DROPPED_AT_ONCE, by)
                 .unwrap();
             life
         }

@@ -231,7 +231,7 @@ impl<'a> Change<'a> {
         }
     }
 
-    fn encode_into(&self, bytes: &mut Vec<u8>) {
+    pub(super) fn encode_into(&self, bytes: &mut Vec<u8>) {
         match self {
             Self::Submit { board, season, scores } => {
                 codec::put_short_text(bytes, board);
@@ -286,7 +286,7 @@ impl<'a> Change<'a> {
         ChangeCommand::read(bytes).map(|ChangeCommand { asked, change, .. }| (asked, change))
     }
 
-    fn read(kind: u8, reader: &mut Reader<'a>) -> Result<Self, DecodeError> {
+    pub(super) fn read(kind: u8, reader: &mut Reader<'a>) -> Result<Self, DecodeError> {
         Ok(match kind {
             kind::SUBMIT => read_submit(reader)?,
             kind::SET_BOARD => {
@@ -307,14 +307,7 @@ impl<'a> Change<'a> {
                     index => Some(Mark { index, digest: Digest::of(reader.u128()?) }),
                 },
             },
-            kind::SET_TIME => Self::SetTime {
-                now: Timestamp(reader.u64()?),
-                back: match reader.u8()? {
-                    0 => false,
-                    1 => true,
-                    _ => return Err(DecodeError::Damaged("a flag is neither 0 nor 1")),
-                },
-            },
+            kind::SET_TIME => Self::SetTime { now: Timestamp(reader.u64()?), back: reader.flag()? },
             kind::SET_SCORE => {
                 let (board, season) = (read_name(reader)?, read_optional_name(reader)?);
                 Self::SetScore { board, season, score: read_score(reader)? }
@@ -351,21 +344,14 @@ impl<'a> ChangeCommand<'a> {
             return Err(DecodeError::UnknownVersion(version));
         }
         let kind = reader.u8()?;
-        let key = reader.short_text()?;
+        let key = read_key(&mut reader)?;
         let condition =
             if version >= VERSION_2 { Condition::read(&mut reader)? } else { Condition::Always };
         let veto = if version >= VERSION_3 { reader.u8()? } else { 0 };
         let veto = (veto != 0).then(|| Refusal::from_code(veto)).transpose()?;
         // The same request has the same bytes, in all versions.
         let fingerprint = xxh3_128(reader.0) ^ u128::from(kind);
-        let asked = match key {
-            "" => None,
-            key => {
-                IdempotencyKey::validate(key)
-                    .map_err(|_| DecodeError::Damaged("the idempotency key is not valid"))?;
-                Some(Asked { key, fingerprint })
-            }
-        };
+        let asked = key.map(|key| Asked { key, fingerprint });
         let change = Change::read(kind, &mut reader)?;
         reader.expect_end()?;
         if veto.is_some() && matches!(change, Change::Submit { .. } | Change::SetTime { .. }) {
@@ -373,6 +359,14 @@ impl<'a> ChangeCommand<'a> {
         }
         Ok(Self { asked, condition, change, veto, version })
     }
+}
+
+/// The idempotency key, if there is one.
+pub(super) fn read_key<'a>(reader: &mut Reader<'a>) -> Result<Option<&'a str>, DecodeError> {
+    let key = Some(reader.short_text()?).filter(|key| !key.is_empty());
+    key.map_or(Ok(()), IdempotencyKey::validate)
+        .map_err(|_| DecodeError::Damaged("the idempotency key is not valid"))?;
+    Ok(key)
 }
 
 fn read_submit<'a>(reader: &mut Reader<'a>) -> Result<Change<'a>, DecodeError> {
@@ -397,7 +391,7 @@ fn read_score<'a>(reader: &mut Reader<'a>) -> Result<Submission<'a>, DecodeError
     Ok(Submission { player, score, metadata })
 }
 
-fn read_name<'a>(reader: &mut Reader<'a>) -> Result<&'a str, DecodeError> {
+pub(super) fn read_name<'a>(reader: &mut Reader<'a>) -> Result<&'a str, DecodeError> {
     types::checked(reader.short_text()?)
         .map_err(|_| DecodeError::Damaged("a board, a season or a player has no valid name"))
 }

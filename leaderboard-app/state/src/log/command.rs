@@ -23,6 +23,7 @@ use xxhash_rust::xxh3::xxh3_128;
 
 use crate::encoding::codec::{self, DecodeError, Reader};
 use crate::idempotency::{Asked, Idempotency, IdempotencyKey};
+use crate::log::admin::is_admin_command;
 use crate::log::trim::TrimKeys;
 use crate::log::{VERSION, VERSION_2, VERSION_3, change};
 use crate::types::{self, BoardId, Player, Score};
@@ -111,15 +112,16 @@ pub(crate) fn is_supported(bytes: &[u8]) -> bool {
         [VERSION, kind, ..] => (KIND_ADD_VOTE..=change::KIND_MAX).contains(kind),
         [VERSION_2 | VERSION_3, kind, ..] => (KIND_ADD_VOTE + 1..=change::KIND_MAX).contains(kind),
         [] | [VERSION..=VERSION_3] => true,
-        [_, ..] => TrimKeys::decode(bytes).is_some(),
+        [_, ..] => TrimKeys::decode(bytes).is_some() || is_admin_command(bytes),
     }
 }
 
-/// Whether the command is a vote, and not a [`Change`](crate::log::change::Change) or a trim.
+/// Whether the command is a vote, and no other kind of command.
 #[doc(hidden)]
 pub fn is_vote(bytes: &[u8]) -> bool {
     !matches!(bytes, [VERSION..=VERSION_3, kind, ..] if *kind > KIND_ADD_VOTE)
         && TrimKeys::decode(bytes).is_none()
+        && !is_admin_command(bytes)
 }
 
 /// A borrowed [`AddVote`]: all that is needed to apply it, without an allocation.

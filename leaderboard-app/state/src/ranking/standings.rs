@@ -42,6 +42,23 @@ pub struct Row<'a> {
     pub metadata: Option<&'a str>,
 }
 
+impl<'a> Row<'a> {
+    /// The name of the player, unless the player was erased from a sealed season. Such a row has a
+    /// placeholder in [`Row::player`], which is no valid name.
+    #[must_use]
+    pub fn name(&self) -> Option<&'a str> {
+        Some(self.player).filter(|name| !name.starts_with(ERASED))
+    }
+}
+
+/// The first character of a placeholder.
+const ERASED: char = '\0';
+
+/// The name of an erased player at this place. No two places of a ranking have the same `seq`.
+pub(crate) fn placeholder(place: Place) -> String {
+    format!("{ERASED}{}", place.seq)
+}
+
 /// The scope of a ranking: a board for all time, or one of its seasons.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Scope {
@@ -496,6 +513,20 @@ impl<'a> Scores<'a> {
         self.rows_at(self.position_of(place).1)
     }
 
+    /// How many players have a better rank than this one. O(log n).
+    #[must_use]
+    pub fn count_before_rank(self, rank: u64) -> u64 {
+        let Standings { index, levels, ranking, .. } = self.standings;
+        // The last key, or level, that is before the rank whatever the ties are.
+        let Some(last) = rank.checked_sub(2) else { return 0 };
+        let keys = if *ranking == Ranking::Dense { levels } else { index };
+        match usize::try_from(last).ok().and_then(|last| keys.at_rank(last)) {
+            None => self.len(),
+            Some(_) if *ranking == Ranking::Ordinal => last + 1,
+            Some(key) => index.count_before(Key::first_with(key.score + 1)) as u64,
+        }
+    }
+
     /// How many players stand before a place, and how many stand before or at it. O(log n).
     #[must_use]
     pub fn position_of(self, place: Place) -> (u64, u64) {
@@ -585,10 +616,15 @@ pub struct Lines {
 }
 
 impl Lines {
-    /// Player, score and metadata, in order.
+    /// Player, score and metadata, in order. An erased player has an empty name.
     pub fn iter(&self) -> impl Iterator<Item = (&str, Score, Option<&str>)> {
         self.players.iter().zip(&self.scores).map(|(player, score)| {
-            (self.names.get(*player), *score, self.metadata.get(*player).and_then(Option::as_deref))
+            let name = Some(self.names.get(*player)).filter(|name| !name.starts_with(ERASED));
+            (
+                name.unwrap_or_default(),
+                *score,
+                self.metadata.get(*player).and_then(Option::as_deref),
+            )
         })
     }
 }

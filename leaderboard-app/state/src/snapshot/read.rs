@@ -2,21 +2,24 @@
 
 use std::collections::BTreeMap;
 use std::io;
+use std::sync::Arc;
 use std::time::Duration;
 
 use raft_state_machine::{LogIndex, LogPosition, Term, Timestamp};
 
 use super::source::Source;
-use super::{VERSION, VERSION_1, VERSION_3, VERSION_4};
-use crate::board::{BoardState, SeasonEnd, SeasonKind, SeasonState};
+use super::{VERSION_1, VERSION_3, VERSION_4, VERSION_5};
+use crate::bans::Bans;
+use crate::board::{BoardState, Effects, Extension, Seal, SeasonEnd, SeasonKind, SeasonState};
 use crate::board_time::BoardTime;
 use crate::calendar::Window;
 use crate::encoding::codec::{DecodeError, Reader};
 use crate::encoding::digest::Digest;
+use crate::extra_rules::{ExtraRules, ExtraRulesChange};
 use crate::idempotency::{Asked, Batch, Decision, IdempotencyKey, IdempotencyTable, Limits};
 use crate::leaderboard::Leaderboard;
 use crate::ranking::names::Names;
-use crate::ranking::standings::{Place, Row, Scope, Standings, StandingsBuilder};
+use crate::ranking::standings::{Place, Row, Scope, Standings, StandingsBuilder, placeholder};
 use crate::reply::Outcome;
 use crate::rules::{METADATA_BYTES_MAX, Rules, RulesChange, SeasonName};
 use crate::types::{self, BoardId};
@@ -77,10 +80,10 @@ impl<'a> Decoder<'a> {
     /// Reads the state before the digest.
     pub(super) fn decode_state(&mut self) -> Result<Leaderboard, DecodeError> {
         self.version = match self.source.read(Reader::u8)? {
-            version @ (VERSION_1 | VERSION | VERSION_3 | VERSION_4) => version,
+            version @ VERSION_1..=VERSION_5 => version,
             version => return Err(DecodeError::UnknownVersion(version)),
         };
-        let has_time = matches!(self.version, VERSION_3 | VERSION_4);
+        let has_time = self.version >= VERSION_3;
         let behind_ms = if has_time { self.source.read(Reader::u64)? } else { 0 };
         if self.version == VERSION_3 && behind_ms == 0 {
             return Err(DecodeError::Damaged("the time is set, to what it was"));
@@ -110,11 +113,46 @@ impl<'a> Decoder<'a> {
                 }
             }
         }
-        if self.version == VERSION_4 {
+        if self.version >= VERSION_4 {
             self.decode_batches(&mut keys)?;
         }
+        let mut bans = Bans::default();
+        if self.version >= VERSION_5 {
+            let players = self.decode_names()?;
+            if !players.iter().all(|player| bans.insert(player)) {
+                return Err(DecodeError::Damaged("there are too many bans"));
+            }
+            if players.is_empty() && boards.values().all(|board| board.extension.is_none()) {
+                return Err(DecodeError::Damaged("nothing needs their version"));
+            }
+        }
         let names = std::mem::take(&mut self.names);
-        Ok(Leaderboard::from_parts(names, boards, keys, BoardTime { behind_ms }))
+        Ok(Leaderboard::from_parts(names, boards, keys, BoardTime { behind_ms }, bans))
+    }
+
+    /// A number, and as many names in ascending order.
+    fn decode_names(&mut self) -> Result<Vec<Arc<str>>, DecodeError> {
+        let mut names: Vec<Arc<str>> = Vec::new();
+        for _ in 0..self.source.read(Reader::u64)? {
+            let name = types::checked(self.source.read(Reader::short_text)?).ok();
+            let name = name.filter(|name| names.last().is_none_or(|last| **last < **name));
+            names.push(name.ok_or(DecodeError::Damaged("a list of names is not valid"))?.into());
+        }
+        Ok(names)
+    }
+
+    fn decode_extension(&mut self) -> Result<Option<Extension>, DecodeError> {
+        if self.version < VERSION_5 || !self.source.read(Reader::flag)? {
+            return Ok(None);
+        }
+        let told = self.source.read(ExtraRulesChange::read)?;
+        let rules = told.applied_to(&ExtraRules::default());
+        if told != rules.into() {
+            return Err(DecodeError::Damaged("a board lacks a rule"));
+        }
+        let index = LogIndex(self.source.read(Reader::u64)?);
+        let effects = Effects { ended: self.decode_names()?, discarded: self.decode_names()? };
+        Ok(Some(Extension { rules, effects: (index, Arc::new(effects)) }))
     }
 
     fn decode_batches(&mut self, keys: &mut IdempotencyTable) -> Result<(), DecodeError> {
@@ -127,7 +165,9 @@ impl<'a> Decoder<'a> {
                 return Err(DecodeError::Damaged("an idempotency key is there twice"));
             }
         }
-        if count == 0 || self.keeps && keys.batches().len() as u64 != count {
+        if count == 0 && self.version == VERSION_4
+            || self.keeps && keys.batches().len() as u64 != count
+        {
             return Err(DecodeError::Damaged("there are more results of requests than are kept"));
         }
         Ok(())
@@ -142,9 +182,15 @@ impl<'a> Decoder<'a> {
         if self.version == VERSION_1 {
             let rules = Rules::of_votes();
             let all_time = self.decode_all_time(scope, &rules)?;
-            let (open, ended) = (Vec::new(), Vec::new());
             let created = LogIndex::default();
-            return Ok(BoardState::from_parts(id, rules, created, all_time, open, ended));
+            return Ok(BoardState::from_parts(
+                id,
+                rules,
+                created,
+                all_time,
+                Default::default(),
+                None,
+            ));
         }
         let (created, told) =
             self.source.read(|reader| Ok((LogIndex(reader.u64()?), RulesChange::read(reader)?)))?;
@@ -156,6 +202,7 @@ impl<'a> Decoder<'a> {
         {
             return Err(DecodeError::Damaged("a board cannot have these rules"));
         }
+        let extension = self.decode_extension()?;
         let all_time = self.decode_all_time(scope, &rules)?;
         let counts = self.source.read(|reader| Ok([reader.u64()?, reader.u64()?]))?;
         let mut seasons: [Vec<SeasonState>; 2] = [Vec::new(), Vec::new()];
@@ -169,11 +216,15 @@ impl<'a> Decoder<'a> {
                 seasons[at].push(season);
             }
         }
-        let [open, ended] = seasons;
-        if !open_seasons_match_rules(&open, &rules) || !ended.iter().all(has_ended) {
+        let [open, ended] = &seasons;
+        let until = extension.as_ref().and_then(|it| it.rules.season_until_ms).map(Timestamp);
+        if !open_seasons_match_rules(open, &rules, until)
+            || !ended.iter().all(has_ended)
+            || extension.is_none() && ended.iter().any(|season| season.seal.is_some())
+        {
             return Err(DecodeError::Damaged("a board has seasons that its rules do not allow"));
         }
-        Ok(BoardState::from_parts(id, rules, created, all_time, open, ended))
+        Ok(BoardState::from_parts(id, rules, created, all_time, seasons, extension))
     }
 
     fn decode_season(
@@ -183,13 +234,17 @@ impl<'a> Decoder<'a> {
     ) -> Result<SeasonState, DecodeError> {
         let read = |reader: &mut Reader<'_>| read_season(reader, board, rules);
         let mut season = self.source.read(read)?;
+        if self.version >= VERSION_5 && self.source.read(Reader::flag)? {
+            let (index, digest) = self.source.read(|it| Ok((it.u64()?, it.u128()?)))?;
+            season.seal = Some(Seal { index: LogIndex(index), digest: Digest::of(digest) });
+        }
         let scope = Scope { board: board.clone(), season: Some(season.name.clone()) };
-        (season.standings, _) = self.decode_ranking(scope, rules)?;
+        (season.standings, _) = self.decode_ranking(scope, rules, season.seal.is_some())?;
         Ok(season)
     }
 
     fn decode_all_time(&mut self, scope: Scope, rules: &Rules) -> Result<Standings, DecodeError> {
-        let (standings, lines) = self.decode_ranking(scope, rules)?;
+        let (standings, lines) = self.decode_ranking(scope, rules, false)?;
         self.scores += lines;
         Ok(standings)
     }
@@ -199,13 +254,14 @@ impl<'a> Decoder<'a> {
         &mut self,
         scope: Scope,
         rules: &Rules,
+        is_sealed: bool,
     ) -> Result<(Standings, u64), DecodeError> {
         let Self { source, names, version, keeps, .. } = self;
         let [changes, lines] = source.read(|reader| Ok([reader.u64()?, reader.u64()?]))?;
         let mut ranking = StandingsBuilder::new(scope, rules, changes)?;
         let mut left = lines;
         while left > 0 {
-            let rows = source.read_some(left, |reader| read_row(reader, *version))?;
+            let rows = source.read_some(left, |reader| read_row(reader, *version, is_sealed))?;
             left -= rows.len() as u64;
             if *keeps {
                 let players = names.begin_lookups(rows.iter().map(|row| row.player));
@@ -239,22 +295,29 @@ fn has_ended(season: &SeasonState) -> bool {
 }
 
 /// Whether these open seasons are exactly one of each kind that the rules ask for.
-fn open_seasons_match_rules(open: &[SeasonState], rules: &Rules) -> bool {
+fn open_seasons_match_rules(
+    open: &[SeasonState],
+    rules: &Rules,
+    named_until: Option<Timestamp>,
+) -> bool {
     let wanted = rules.windows.iter().count() + usize::from(rules.season.is_some());
     let is_wanted = |(at, season): (usize, &SeasonState)| {
         let is_first = !open[..at].iter().any(|other| other.kind == season.kind);
         is_first
+            && season.seal.is_none()
             && match season.kind {
                 SeasonKind::Calendar(window) => {
                     rules.windows.has(window) && matches!(season.until, SeasonEnd::Planned(_))
                 }
                 SeasonKind::Named => {
                     rules.season.as_ref().map(SeasonName::as_str) == Some(&season.name)
-                        && season.until == SeasonEnd::Open
+                        && season.until == named_until.map_or(SeasonEnd::Open, SeasonEnd::Planned)
                 }
             }
     };
-    open.len() == wanted && open.iter().enumerate().all(is_wanted)
+    open.len() == wanted
+        && (named_until.is_none() || rules.season.is_some())
+        && open.iter().enumerate().all(is_wanted)
 }
 
 /// A season, still without its scores.
@@ -282,10 +345,16 @@ fn read_season(
     Ok(SeasonState::new(board, rules, kind, name, from, until))
 }
 
-fn read_row<'a>(reader: &mut Reader<'a>, version: u8) -> Result<Row<'a>, DecodeError> {
-    let player = types::checked(reader.short_text()?)
-        .map_err(|_| DecodeError::Damaged("a player has no valid name"))?;
+fn read_row<'a>(
+    reader: &mut Reader<'a>,
+    version: u8,
+    is_sealed: bool,
+) -> Result<Row<'a>, DecodeError> {
+    let player = reader.short_text()?;
     let place = Place { score: reader.score()?, seq: reader.u64()? };
+    if types::checked(player).is_err() && !(is_sealed && player == placeholder(place)) {
+        return Err(DecodeError::Damaged("a player has no valid name"));
+    }
     let metadata = match version {
         VERSION_1 => "",
         _ => reader.long_text(METADATA_BYTES_MAX.into())?,

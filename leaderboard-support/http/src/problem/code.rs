@@ -22,6 +22,7 @@ pub enum Code {
     KeyRequired,
     CrossOrigin,
     ScopeRequired,
+    PlayerBanned,
     UnknownPath,
     UnknownBoard,
     UnknownSeason,
@@ -32,6 +33,8 @@ pub enum Code {
     BoardNotEmpty,
     BoardOfVotes,
     SeasonOver,
+    SeasonSealed,
+    SeasonState,
     TooManyBoards,
     TooManyPlayers,
     ChangeInProgress,
@@ -79,7 +82,7 @@ pub enum Code {
 }
 
 /// The status, word and title of each code, in the order of the codes.
-const TABLE: [(Code, StatusCode, &str, &str); 68] = [
+const TABLE: [(Code, StatusCode, &str, &str); 71] = [
     (Code::MalformedRequest, S::BAD_REQUEST, "malformed_request", "The request is malformed"),
     (Code::MalformedJson, S::BAD_REQUEST, "malformed_json", "The body is not JSON"),
     (
@@ -105,6 +108,7 @@ const TABLE: [(Code, StatusCode, &str, &str); 68] = [
     (Code::KeyRequired, S::UNAUTHORIZED, "key_required", "An API key is required"),
     (Code::CrossOrigin, S::FORBIDDEN, "cross_origin", "Other sites cannot administer the cluster"),
     (Code::ScopeRequired, S::FORBIDDEN, "scope_required", "The API key does not allow this"),
+    (Code::PlayerBanned, S::FORBIDDEN, "player_banned", "The player is banned"),
     (Code::UnknownPath, S::NOT_FOUND, "unknown_path", "This path does not exist"),
     (Code::UnknownBoard, S::NOT_FOUND, "unknown_board", "The board does not exist"),
     (Code::UnknownSeason, S::NOT_FOUND, "unknown_season", "The season does not exist"),
@@ -120,6 +124,8 @@ const TABLE: [(Code, StatusCode, &str, &str); 68] = [
     (Code::BoardNotEmpty, S::CONFLICT, "board_not_empty", "The board has scores"),
     (Code::BoardOfVotes, S::CONFLICT, "board_of_votes", "The default board is reserved for votes"),
     (Code::SeasonOver, S::CONFLICT, "season_over", "The season is not open"),
+    (Code::SeasonSealed, S::CONFLICT, "season_sealed", "The season is sealed"),
+    (Code::SeasonState, S::CONFLICT, "season_state", "The season does not allow this"),
     (Code::TooManyBoards, S::CONFLICT, "too_many_boards", "There are too many boards"),
     (
         Code::TooManyPlayers,
@@ -240,7 +246,6 @@ const _: () = {
 };
 
 impl Code {
-    /// All codes.
     /// Every code.
     pub fn all() -> impl Iterator<Item = Self> {
         TABLE.iter().map(|row| row.0)

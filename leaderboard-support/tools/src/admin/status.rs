@@ -234,7 +234,7 @@ impl StatusPoll {
         };
         if leader.bootstrapping {
             return Some(
-                "the log does not name the data directories of all members yet".to_owned(),
+                "the log does not name the data directories of all voters yet".to_owned(),
             );
         }
         let goal = *goal.get_or_insert(leader.last_index);

@@ -25,7 +25,7 @@ pub(crate) struct ClusterView {
     // Older versions do not send these fields.
     #[serde(default)]
     pub(crate) cluster_id: Option<String>,
-    /// The log does not name the data directories of all members yet.
+    /// The log does not name the data directories of all voters yet.
     #[serde(default)]
     pub(crate) bootstrapping: bool,
     /// Why the node waits to be added, if it does.

@@ -8,17 +8,20 @@ use http_body_util::Full;
 use serde_json::{Value, json};
 
 use super::connection::{Connection, Failure};
-use super::model::{Action, Answer, BOUND, OPERATORS, Operation, Rules, Season};
+use super::model::{Action, Answer, BOUND, ERASED, OPERATORS, Operation, Rules, Season};
 use super::{BoardId, History, Observation};
 
 /// The codes of refusals that depend on the replicated state.
-const REFUSALS: [&str; 9] = [
+const REFUSALS: [&str; 12] = [
     "board_exists",
     "board_not_empty",
     "condition_failed",
+    "player_banned",
     "player_exists",
     "score_out_of_bounds",
     "season_over",
+    "season_sealed",
+    "season_state",
     "unknown_board",
     "unknown_player",
     "unknown_season",
@@ -165,16 +168,25 @@ fn route(call: &Call, name: &str, prefix: &str) -> (&'static str, String, Value)
             ("POST", scores, json!({ "scores": rows }))
         }
         Action::Create(rules) | Action::Put(rules) => {
-            let body = json!({
+            let mut body = json!({
                 "operator": rules.operator,
                 "order": if rules.ascending { "asc" } else { "desc" },
                 "bounds": rules.bounded.then(|| json!({ "min": -BOUND, "max": BOUND })),
                 "metadata_bytes_max": 4096,
             });
+            if call.board != BoardId::Probe {
+                // Needs version 5. With an older one, the board would forget its empty seasons.
+                body["decimals"] = 0.into();
+            }
             ("PUT", board, body)
         }
         Action::Delete => ("DELETE", board, none),
         Action::StartSeason(it) => ("PATCH", board, json!({ "season": season(it) })),
+        Action::End(it) => ("POST", format!("{board}/seasons/s-{it}:end"), none),
+        Action::Seal(it) => ("POST", format!("{board}/seasons/s-{it}:seal"), none),
+        Action::Reopen(it) => ("POST", format!("{board}/seasons/s-{it}:reopen"), none),
+        Action::Ban(it) => ("PUT", format!("/v1/bans/{}", player(it)), none),
+        Action::Unban(it) => ("DELETE", format!("/v1/bans/{}", player(it)), none),
         Action::Correct(it, number, value) => ("PUT", row(it, number), json!({ "score": value })),
         Action::Remove(it, number) => ("DELETE", row(it, number), none),
         Action::RemoveEverywhere(it) => ("DELETE", format!("/v1/players/{}", player(it)), none),
@@ -236,7 +248,8 @@ fn parse_answer(action: &Action, body: &Value) -> Option<Answer> {
         Action::ReadTop(_) => {
             let rows = body.get("rows").unwrap_or(body).as_array()?.iter().zip(1..);
             let rows = rows.map(|(row, rank)| {
-                (row["rank"] == rank).then_some((number(&row["player"])?, row["score"].as_i64()?))
+                let player = if row["player"].is_null() { ERASED } else { number(&row["player"])? };
+                (row["rank"] == rank).then_some((player, row["score"].as_i64()?))
             });
             Answer::Top(rows.collect::<Option<_>>()?)
         }
@@ -248,7 +261,9 @@ fn parse_answer(action: &Action, body: &Value) -> Option<Answer> {
         }
         Action::ReadSeasons => {
             let seasons = body["seasons"].as_array()?.iter();
-            let seasons = seasons.map(|it| Some((number(&it["season"])?, size(&it["players"])?)));
+            let seasons = seasons.map(|it| {
+                Some((number(&it["season"])?, (size(&it["players"])?, it["seal"].is_object())))
+            });
             Answer::Seasons(seasons.collect::<Option<_>>()?)
         }
         _ => Answer::Done,

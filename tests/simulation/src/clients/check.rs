@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::model::{Action, Answer, Board, Rules};
+use super::model::{Action, Answer, Board, Rules, State};
 use super::search::{Event, Verdict, search};
 use super::{BoardId, History, Observation, Outcome, Record};
 
@@ -53,6 +53,7 @@ impl History {
                 let own = records.iter().enumerate().filter(|(_, record)| record.board == board);
                 let events: Vec<_> = own.filter_map(|(at, it)| order.event(at, it)).collect();
                 let initial = (board == BoardId::Default).then(|| Board::new(Rules::SUM));
+                let initial = State { board: initial, ..State::default() };
                 match search(initial, &events) {
                     Verdict::Linearizable => {}
                     Verdict::Undecided => undecided += 1,

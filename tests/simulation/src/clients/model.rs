@@ -1,12 +1,14 @@
 //! The sequential specification of one board. Each board has players of its own, so a rename
 //! concerns only one board, and boards can be checked separately.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 pub(super) type Player = u8;
 pub(super) type Season = u8;
 
+/// The player of a row without a name.
+pub(super) const ERASED: Player = Player::MAX;
 /// A board has fewer seasons than `seasons_kept`, so it forgets none.
 pub(super) const SEASONS: Season = 4;
 /// The magnitude of the `bounds` of a bounded board.
@@ -52,6 +54,11 @@ pub(super) enum Action {
     Put(Rules),
     Delete,
     StartSeason(Option<Season>),
+    End(Season),
+    Seal(Season),
+    Reopen(Season),
+    Ban(Player),
+    Unban(Player),
     Correct(Option<Season>, Player, i64),
     Remove(Option<Season>, Player),
     RemoveEverywhere(Player),
@@ -71,6 +78,8 @@ impl Action {
             Self::Create(_) | Self::Put(_) => "put_board",
             Self::Delete => "delete_board",
             Self::StartSeason(_) => "start_season",
+            Self::End(_) | Self::Seal(_) | Self::Reopen(_) => "change_season",
+            Self::Ban(_) | Self::Unban(_) => "ban",
             Self::Correct(..) => "correct",
             Self::Remove(..) | Self::RemoveEverywhere(_) => "remove_player",
             Self::Rename(..) => "rename",
@@ -128,8 +137,8 @@ pub(super) enum Answer {
     Each(Vec<Answer>),
     Top(Ranking),
     Rules(Rules, Option<Season>, usize),
-    /// The number of players in each season.
-    Seasons(BTreeMap<Season, usize>),
+    /// The number of players in each season, and whether it is sealed.
+    Seasons(BTreeMap<Season, (usize, bool)>),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -137,10 +146,15 @@ pub(super) struct Board {
     rules: Rules,
     open: Option<Season>,
     rankings: BTreeMap<Option<Season>, Ranking>,
+    sealed: BTreeSet<Season>,
 }
 
-/// `None` while the board does not exist.
-pub(super) type State = Option<Board>;
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(super) struct State {
+    /// `None` while the board does not exist.
+    pub(super) board: Option<Board>,
+    pub(super) banned: BTreeSet<Player>,
+}
 
 /// The state after an operation, or `None` if it cannot have this answer here.
 ///
@@ -150,19 +164,29 @@ pub(super) fn step(state: &State, operation: &Operation, answer: Option<&Answer>
     let mut after = state.clone();
     let creates = matches!(operation.action, Action::Create(_) | Action::Put(_));
     if let Some((_, expected)) = &operation.if_match
-        && (state.is_some() || creates)
+        && (state.board.is_some() || creates)
     {
         if answer == Some(&Answer::Refused("condition_failed")) {
             return Some(after);
         }
-        state.as_ref().filter(|board| board.rankings[&None] == *expected)?;
+        state.board.as_ref().filter(|board| board.rankings[&None] == *expected)?;
     }
     let expected = apply(&mut after, &operation.action);
     answer.is_none_or(|answer| *answer == expected).then_some(after)
 }
 
-pub(super) fn apply(state: &mut State, action: &Action) -> Answer {
+pub(super) fn apply(State { board: state, banned }: &mut State, action: &Action) -> Answer {
     match (state.as_mut(), action) {
+        (board, &Action::Ban(player)) => {
+            banned.insert(player);
+            if let Some(Board { rankings, open, .. }) = board {
+                let open = rankings.iter_mut().filter(|(it, _)| [None, *open].contains(it));
+                open.for_each(|(_, rows)| rows.retain(|row| row.0 != player));
+            }
+            Answer::Done
+        }
+        (_, Action::Unban(player)) if banned.remove(player) => Answer::Done,
+        (_, Action::Unban(_)) => Answer::Refused("unknown_player"),
         (None, Action::Create(rules) | Action::Put(rules)) => {
             *state = Some(Board::new(*rules));
             Answer::Created
@@ -175,32 +199,48 @@ pub(super) fn apply(state: &mut State, action: &Action) -> Answer {
             *state = None;
             Answer::Done
         }
-        (Some(board), _) => board.apply(action).unwrap_or_else(Answer::Refused),
+        (Some(board), _) => board.apply(action, banned).unwrap_or_else(Answer::Refused),
     }
 }
 
 impl Board {
     pub(super) fn new(rules: Rules) -> Self {
-        Self { rules, open: None, rankings: BTreeMap::from([(None, Vec::new())]) }
+        Self {
+            rules,
+            open: None,
+            rankings: BTreeMap::from([(None, Vec::new())]),
+            sealed: BTreeSet::new(),
+        }
     }
 
-    fn apply(&mut self, action: &Action) -> Result<Answer, &'static str> {
+    fn apply(
+        &mut self,
+        action: &Action,
+        banned: &BTreeSet<Player>,
+    ) -> Result<Answer, &'static str> {
         Ok(match *action {
-            Action::Vote(player, score) => match self.submit(None, player, score)? {
+            Action::Vote(player, score) => match self.submit(None, player, score, banned)? {
                 Answer::Place { score, rank, .. } => Answer::Voted { score, rank },
                 other => other,
             },
-            Action::Submit(season, player, score) => self.submit(season, player, score)?,
+            Action::Submit(season, player, score) => self.submit(season, player, score, banned)?,
             Action::Batch(ref scores) => {
-                let each = scores.iter().map(|&(player, score)| self.submit(None, player, score));
+                let each =
+                    scores.iter().map(|&(player, score)| self.submit(None, player, score, banned));
                 Answer::Each(each.map(|result| result.unwrap_or_else(Answer::Refused)).collect())
             }
             Action::Create(_) => return Err("board_exists"),
             Action::Put(rules) => self.replace_rules(rules)?,
-            Action::Delete => unreachable!("it replaces the whole state"),
+            Action::Delete | Action::Ban(_) | Action::Unban(_) => {
+                unreachable!("it needs the state")
+            }
+            Action::End(season) | Action::Seal(season) | Action::Reopen(season) => {
+                self.change_season(action, season)?
+            }
             Action::StartSeason(season) => self.start_season(season)?,
             Action::Correct(season, player, score) => {
-                let (rules, ranking) = (self.rules, self.ranking(season)?);
+                (!banned.contains(&player)).then_some(()).ok_or("player_banned")?;
+                let (rules, ranking) = (self.rules, self.unsealed(season)?);
                 if !rules.allows_score(score) {
                     return Err("score_out_of_bounds");
                 }
@@ -208,17 +248,17 @@ impl Board {
             }
             Action::Remove(None, player) | Action::RemoveEverywhere(player) => {
                 self.has_player(player).then_some(()).ok_or("unknown_player")?;
-                self.rankings.values_mut().for_each(|rows| rows.retain(|row| row.0 != player));
+                self.erase(player);
                 Answer::Done
             }
             Action::Remove(season, player) => {
-                let ranking = self.ranking(season)?;
+                let ranking = self.unsealed(season)?;
                 ranking.remove(position(ranking, player).ok_or("unknown_player")?);
                 Answer::Done
             }
             Action::Rename(from, to) => {
                 self.has_player(from).then_some(()).ok_or("unknown_player")?;
-                if from != to && self.has_player(to) {
+                if from != to && (self.has_player(to) || banned.contains(&to)) {
                     return Err("player_exists");
                 }
                 let rows = self.rankings.values_mut().flatten();
@@ -234,8 +274,9 @@ impl Board {
             }
             Action::ReadRules => Answer::Rules(self.rules, self.open, self.rankings[&None].len()),
             Action::ReadSeasons => {
-                let sizes =
-                    self.rankings.iter().filter_map(|(it, rows)| Some(((*it)?, rows.len())));
+                let sizes = self.rankings.iter().filter_map(|(&it, rows)| {
+                    Some((it?, (rows.len(), self.sealed.contains(&it?))))
+                });
                 Answer::Seasons(sizes.collect())
             }
         })
@@ -243,6 +284,32 @@ impl Board {
 
     fn ranking(&mut self, season: Option<Season>) -> Result<&mut Ranking, &'static str> {
         self.rankings.get_mut(&season).ok_or("unknown_season")
+    }
+
+    fn unsealed(&mut self, season: Option<Season>) -> Result<&mut Ranking, &'static str> {
+        let is_sealed = season.is_some_and(|it| self.sealed.contains(&it));
+        if is_sealed { Err("season_sealed") } else { self.ranking(season) }
+    }
+
+    fn erase(&mut self, player: Player) {
+        for (season, rows) in &mut self.rankings {
+            if season.is_some_and(|it| self.sealed.contains(&it)) {
+                rows.iter_mut().filter(|row| row.0 == player).for_each(|row| row.0 = ERASED);
+            }
+            rows.retain(|row| row.0 != player);
+        }
+    }
+
+    fn change_season(&mut self, action: &Action, season: Season) -> Result<Answer, &'static str> {
+        self.ranking(Some(season))?;
+        let is_open = self.open == Some(season);
+        match action {
+            Action::End(_) => self.open = self.open.filter(|_| !is_open),
+            Action::Seal(_) if !is_open => drop(self.sealed.insert(season)),
+            Action::Reopen(_) if !self.sealed.contains(&season) => self.open = Some(season),
+            _ => return Err("season_state"),
+        }
+        Ok(Answer::Done)
     }
 
     fn has_player(&self, player: Player) -> bool {
@@ -255,6 +322,7 @@ impl Board {
         season: Option<Season>,
         player: Player,
         score: i64,
+        banned: &BTreeSet<Player>,
     ) -> Result<Answer, &'static str> {
         let (rules, mut scores) = (self.rules, Vec::new());
         for open in [None].into_iter().chain(self.open.map(Some)) {
@@ -264,6 +332,7 @@ impl Board {
             scores.push((open, next, previous == Some(next) || rules.allows_score(next)));
         }
         let told = scores.iter().position(|it| it.0 == season).ok_or("season_over")?;
+        (!banned.contains(&player)).then_some(()).ok_or("player_banned")?;
         scores.iter().all(|it| it.2).then_some(()).ok_or("score_out_of_bounds")?;
         let mut answers = Vec::new();
         for (open, next, _) in scores {
@@ -281,14 +350,11 @@ impl Board {
         self.start_season(None)
     }
 
-    /// Ends the open season, which stays only if it has players, and starts another one.
+    /// Ends the open season, and starts another one.
     fn start_season(&mut self, season: Option<Season>) -> Result<Answer, &'static str> {
         if season != self.open {
             if season.is_some() && self.rankings.contains_key(&season) {
                 return Err("season_over");
-            }
-            if self.open.is_some() && self.rankings[&self.open].is_empty() {
-                self.rankings.remove(&self.open);
             }
             self.open = season;
             self.rankings.entry(season).or_default();

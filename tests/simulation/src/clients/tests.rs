@@ -97,7 +97,7 @@ impl Specification for ReferenceSpec {
     type Operation = (Operation, Option<Answer>);
 
     fn init() -> State {
-        Some(Board::new(Rules::SUM))
+        State { board: Some(Board::new(Rules::SUM)), ..State::default() }
     }
 
     fn apply((operation, answer): &Self::Operation, state: &State) -> (bool, State) {
@@ -113,7 +113,7 @@ fn search_matches_reference_checker_on_random_histories() {
         let (mut rng, mut state, mut operations) =
             (Rng::with_seed(seed), ReferenceSpec::init(), vec![]);
         for number in 0..10 {
-            let kind = rng.choice([0, 0, 0, 2, 5, 6, 8, 9, 10, 12, 13, 13, 14]).unwrap();
+            let kind = rng.choice([0, 0, 0, 2, 5, 6, 8, 9, 10, 12, 15, 15, 16]).unwrap();
             let action = workload::random_actions(&mut rng, kind, false).remove(0);
             // Some effects are lost, and some operations take effect outside their interval.
             let mut after = state.clone();

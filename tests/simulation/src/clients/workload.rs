@@ -15,7 +15,7 @@ use super::{BoardId, History, Observation, Outcome, Record};
 
 const PLAYERS: u8 = 5;
 /// The highest weight of each arm of [`random_actions`].
-const WEIGHTS: [usize; 16] = [12, 12, 5, 2, 1, 1, 2, 1, 3, 3, 2, 1, 3, 12, 5, 3];
+const WEIGHTS: [usize; 18] = [12, 12, 5, 2, 1, 1, 2, 1, 3, 3, 2, 1, 3, 3, 2, 12, 5, 3];
 /// A board with this many writes of unknown outcome gets none without a key: each slows the search.
 const UNKNOWN_MAX: usize = 3;
 /// A write is abandoned after this many attempts that a retry is unlikely to improve on.
@@ -60,7 +60,7 @@ pub(super) fn random_actions(rng: &mut Rng, kind: usize, is_legacy: bool) -> Vec
     let operator = OPERATORS[if rng.bool() { 0 } else { rng.usize(..OPERATORS.len()) }];
     let rules = Rules { operator, ascending: rng.bool(), bounded: rng.u8(..4) == 0 };
     vec![match kind {
-        0..13 if is_legacy => Action::Vote(player, score),
+        0..15 if is_legacy => Action::Vote(player, score),
         0 | 1 => Action::Submit(season, player, score),
         2 => batch(rng, 1..6),
         3 => batch(rng, 14..80),
@@ -73,8 +73,14 @@ pub(super) fn random_actions(rng: &mut Rng, kind: usize, is_legacy: bool) -> Vec
         10 => Action::Remove(season, player),
         11 => Action::RemoveEverywhere(player),
         12 => Action::Rename(player, rng.u8(..PLAYERS)),
-        13 => Action::ReadTop(season),
-        14 => Action::ReadPlayer(season, player),
+        13 => [Action::End, Action::Seal, Action::Seal, Action::Reopen][rng.usize(..4)](
+            rng.u8(..SEASONS),
+        ),
+        // Most bans are lifted, so that most scores count.
+        14 if rng.u8(..4) == 0 => Action::Ban(player),
+        14 => Action::Unban(player),
+        15 => Action::ReadTop(season),
+        16 => Action::ReadPlayer(season, player),
         _ if rng.bool() => Action::ReadRules,
         _ => Action::ReadSeasons,
     }]
@@ -107,9 +113,11 @@ impl Client {
                 return self.read(board, operation).await;
             }
             // Changes on all boards have another tag, and votes have none.
-            use Action::{Create, RemoveEverywhere, Rename, Vote};
-            if !matches!(operation.action, Create(_) | RemoveEverywhere(_) | Rename(..) | Vote(..))
-                && self.rng.u8(..8) == 0
+            use Action::{Ban, Create, RemoveEverywhere, Rename, Unban, Vote};
+            if !matches!(
+                operation.action,
+                Create(_) | RemoveEverywhere(_) | Rename(..) | Vote(..) | Ban(_) | Unban(_)
+            ) && self.rng.u8(..8) == 0
             {
                 if self.rng.bool() {
                     self.read(board, Action::ReadTop(None).into()).await;

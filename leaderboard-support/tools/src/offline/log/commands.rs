@@ -3,10 +3,12 @@
 use leaderboard_app_http::hex;
 use leaderboard_app_state::board::Submission;
 use leaderboard_app_state::encoding::codec::DecodeError;
+use leaderboard_app_state::extra_rules::ExtraRules;
+use leaderboard_app_state::log::admin::{self, AdminChange, AdminCommand, SeasonAction};
 use leaderboard_app_state::log::change::{Change, Presence};
 use leaderboard_app_state::log::command::{self, AddVote, Command};
 use leaderboard_app_state::log::trim::TrimKeys;
-use leaderboard_app_state::rules::Rules;
+use leaderboard_app_state::rules::{Rules, RulesChange};
 use serde::Serialize;
 
 use super::text;
@@ -52,6 +54,8 @@ pub(super) enum CommandField {
         exists: Option<bool>,
         /// The rules that a new board would have.
         rules: Box<Rules>,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        extra_rules: Option<ExtraRules>,
         key: Option<String>,
     },
     DeleteBoard {
@@ -61,6 +65,17 @@ pub(super) enum CommandField {
     RemovePlayer {
         board: Option<String>,
         player: String,
+        key: Option<String>,
+    },
+    Season {
+        action: &'static str,
+        board: String,
+        season: String,
+        key: Option<String>,
+    },
+    Ban {
+        player: String,
+        lifted: bool,
         key: Option<String>,
     },
     Turn,
@@ -118,6 +133,9 @@ impl CommandField {
                 key: idempotency.map(|it| it.key.as_str().to_owned()),
             });
         }
+        if admin::is_admin_command(bytes) {
+            return Self::decode_admin(bytes);
+        }
         let (asked, change) = Change::decode(bytes)?;
         let key = asked.map(|asked| asked.key.to_owned());
         Ok(match change {
@@ -127,16 +145,9 @@ impl CommandField {
                 scores: scores.into_iter().map(ScoreField::from).collect(),
                 key,
             },
-            Change::SetBoard { board, presence, rules } => Self::SetBoard {
-                board: board.to_owned(),
-                exists: match presence {
-                    Presence::Present => Some(true),
-                    Presence::Either => None,
-                    Presence::Absent => Some(false),
-                },
-                rules: Box::new(rules.applied_to(&Rules::default())),
-                key,
-            },
+            Change::SetBoard { board, presence, rules } => {
+                Self::set_board(board, presence, &rules, None, key)
+            }
             Change::DeleteBoard { board } => Self::DeleteBoard { board: board.to_owned(), key },
             Change::RemovePlayer { board, player } => Self::RemovePlayer {
                 board: board.map(str::to_owned),
@@ -165,6 +176,47 @@ impl CommandField {
                 key,
             },
         })
+    }
+
+    fn decode_admin(bytes: &[u8]) -> Result<Self, DecodeError> {
+        let AdminCommand { asked, change, .. } = AdminCommand::decode(bytes)?;
+        let key = asked.map(|asked| asked.key.to_owned());
+        Ok(match change {
+            AdminChange::SetBoard { board, presence, rules, extra, .. } => Self::set_board(
+                board,
+                presence,
+                &rules,
+                Some(extra.applied_to(&ExtraRules::default())),
+                key,
+            ),
+            AdminChange::Season { board, season, action } => {
+                let action = match action {
+                    SeasonAction::End => "end",
+                    SeasonAction::Seal => "seal",
+                    _ => "reopen",
+                };
+                Self::Season { action, board: board.to_owned(), season: season.to_owned(), key }
+            }
+            AdminChange::Ban { player } => {
+                Self::Ban { player: player.to_owned(), lifted: false, key }
+            }
+            AdminChange::Unban { player } => {
+                Self::Ban { player: player.to_owned(), lifted: true, key }
+            }
+            _ => return Err(DecodeError::UnknownKind(bytes[1])),
+        })
+    }
+
+    fn set_board(
+        board: &str,
+        presence: Presence,
+        rules: &RulesChange,
+        extra_rules: Option<ExtraRules>,
+        key: Option<String>,
+    ) -> Self {
+        let exists = (presence != Presence::Either).then_some(presence == Presence::Present);
+        let rules = Box::new(rules.applied_to(&Rules::default()));
+        Self::SetBoard { board: board.to_owned(), exists, rules, extra_rules, key }
     }
 
     fn to_line(&self) -> String {
@@ -197,6 +249,14 @@ impl CommandField {
                     board.as_deref().map_or("(all boards)".to_owned(), text::quote_if_needed);
                 (format!("remove_player {board} {}", text::quote_if_needed(player)), key)
             }
+            Self::Season { action, board, season, key } => (
+                format!("{action} {}{}", text::quote_if_needed(board), season_suffix(Some(season))),
+                key,
+            ),
+            Self::Ban { player, lifted, key } => (
+                format!("{}ban {}", if *lifted { "un" } else { "" }, text::quote_if_needed(player)),
+                key,
+            ),
             Self::Turn => ("turn seasons".to_owned(), &None),
             Self::TrimKeys { through, .. } => (format!("trim keys through {through}"), &None),
             Self::Compare { index, .. } => {

@@ -1,0 +1,115 @@
+//! Bans: players whose scores are refused.
+
+use std::sync::Arc;
+
+use http::StatusCode;
+use leaderboard_app_http::body::{Request, Response};
+use leaderboard_app_http::openapi::Document;
+use leaderboard_app_http::routes;
+use leaderboard_app_state::leaderboard::Leaderboard;
+use leaderboard_app_state::log::admin::{AdminChange, BANS_MAX};
+use leaderboard_app_state::reply::{Outcome, Refusal};
+use leaderboard_app_state::types::BoardId;
+use percent_encoding::utf8_percent_encode;
+use schemars::JsonSchema;
+use serde::Serialize;
+use serde_json::json;
+
+use super::corrections::Removed;
+use super::names;
+use super::ranges::PLAIN;
+use crate::rest::support::api::Api;
+use crate::rest::support::params::Params;
+use crate::rest::support::path;
+use crate::rest::support::problem::{Code, Problem};
+use crate::rest::support::read::{PARAMETER, ReadOptions};
+use crate::rest::support::response::json;
+use crate::rest::support::write::WriteOptions;
+
+/// The number of players on a page.
+const PAGE: usize = 1000;
+
+/// A page of the banned players.
+#[derive(Serialize, JsonSchema)]
+struct Bans<'a> {
+    /// Their names, in order.
+    players: Vec<&'a str>,
+    /// The address of the next page, relative to that of this one; `null` on the last page.
+    next: Option<String>,
+}
+
+/// `GET /v1/bans`
+pub(super) async fn list_bans(api: Arc<Api>, request: Request) -> Result<Response, Problem> {
+    let mut params = Params::from_query(request.uri().query(), &["cursor", PARAMETER])?;
+    let reading = ReadOptions::from_request(&request, &mut params, api.request_timeout)?;
+    let (after, in_link) = (params.text("cursor")?.unwrap_or_default(), reading.link_param());
+    let page = |state: &Leaderboard| {
+        let mut banned = state.banned_after(&after);
+        let players: Vec<_> = banned.by_ref().take(PAGE).collect();
+        let last = banned.next().and(players.last());
+        let next =
+            last.map(|it| format!("bans?cursor={}{in_link}", utf8_percent_encode(it, PLAIN)));
+        json(&Bans { players, next })
+    };
+    // The tag is that of the boards.
+    reading.unconditional().read_all_boards(&api, page).await
+}
+
+/// `PUT /v1/bans/{player}`
+pub(super) async fn ban(api: Arc<Api>, mut request: Request) -> Result<Response, Problem> {
+    let player = path::player(&mut request)?;
+    let (_, writing) = WriteOptions::parse(request, &[], api.request_timeout).await?;
+    let player = names::resolve_one(&api, writing.deadline, player).await?;
+    let player = player.as_str();
+    let decided = writing.propose_admin(&api, &AdminChange::Ban { player }, None).await?;
+    let full = format!("There are {BANS_MAX} bans; lift one first.");
+    let decided = decided.unless_refused(Refusal::TooManyToDrop, Code::TooManyPlayers, &full)?;
+    let boards = decided.single_outcome(&BoardId::default(), |outcome| match outcome {
+        Outcome::PlayerRemoved { boards } => Ok(boards),
+        refusal => Err(refusal),
+    })?;
+    Ok(decided.respond(&Removed { player, boards }))
+}
+
+/// A player whose ban was lifted.
+#[derive(Serialize, JsonSchema)]
+struct Unbanned<'a> {
+    /// The name of the player.
+    player: &'a str,
+}
+
+/// `DELETE /v1/bans/{player}`
+pub(super) async fn unban(api: Arc<Api>, mut request: Request) -> Result<Response, Problem> {
+    let player = path::player(&mut request)?;
+    let player = player.as_str();
+    let (_, writing) = WriteOptions::parse(request, &[], api.request_timeout).await?;
+    let decided = writing.propose_admin(&api, &AdminChange::Unban { player }, None).await?;
+    let detail = "No ban has exactly this name.";
+    let decided = decided.unless_refused(Refusal::UnknownPlayer, Code::UnknownPlayer, detail)?;
+    let lifted = |it| if it == Outcome::BoardChanged { Ok(()) } else { Err(it) };
+    decided.single_outcome(&BoardId::default(), lifted)?;
+    Ok(decided.respond(&Unbanned { player }))
+}
+
+pub(super) fn describe(document: &mut Document) {
+    document
+        .operation(&routes::LIST_BANS, "listBans", "List the banned players")
+        .query("cursor", "From the previous page's `next`.", &json!({ "type": "string" }))
+        .board_read()
+        .json_response(StatusCode::OK, "A page", &Bans { players: vec!["mallory"], next: None })
+        .finish();
+    document
+        .operation(&routes::BAN, "ban", "Ban a player")
+        .with_description("Removes the player from all open rankings, and refuses further scores.")
+        .conditional_write()
+        .error_codes(&[Code::CrossOrigin, Code::InvalidName, Code::TooManyPlayers])
+        .json_response(StatusCode::OK, "Banned", &Removed { player: "mallory", boards: 1 })
+        .finish();
+    document
+        .operation(&routes::UNBAN, "unban", "Lift a ban")
+        .with_description("The removed scores do not come back.")
+        .conditional_write()
+        .error_codes(&[Code::CrossOrigin])
+        .json_response(StatusCode::OK, "Lifted", &Unbanned { player: "mallory" })
+        .finish();
+}

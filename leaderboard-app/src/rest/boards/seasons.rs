@@ -1,0 +1,202 @@
+//! The seasons of a board: their list, and their end, seal and reopening.
+
+use std::sync::Arc;
+
+use http::StatusCode;
+use leaderboard_app_http::body::{Request, Response};
+use leaderboard_app_http::openapi::Document;
+use leaderboard_app_http::routes;
+use leaderboard_app_state::board::{Board, Season, SeasonKind};
+use leaderboard_app_state::calendar::Window;
+use leaderboard_app_state::log::admin::{AdminChange, SeasonAction};
+use leaderboard_app_state::reply::{Outcome, Refusal};
+use raft_grpc::Timestamp;
+use schemars::JsonSchema;
+use serde::Serialize;
+
+use crate::rest::support::api::Api;
+use crate::rest::support::params::Params;
+use crate::rest::support::path;
+use crate::rest::support::problem::{Code, Problem};
+use crate::rest::support::read::{PARAMETER, ReadOptions};
+use crate::rest::support::response::json;
+use crate::rest::support::write::{WriteOptions, WriteResult};
+
+/// One season of a board.
+#[derive(Serialize, JsonSchema)]
+#[schemars(rename = "Season")]
+struct SeasonJson<'a> {
+    /// The name of the season, for `?season=`.
+    season: &'a str,
+    /// `day`, `week` or `month` if the calendar ends the season, otherwise `named`.
+    kind: &'static str,
+    /// Whether new scores count in the season.
+    open: bool,
+    /// The begin of the season, in milliseconds since 1970.
+    from_ms: u64,
+    /// The end of the season, past or future, in milliseconds since 1970; `null` if it is not
+    /// known.
+    until_ms: Option<u64>,
+    /// The number of players in the season.
+    players: u64,
+    /// Set once the ranks are final.
+    seal: Option<SealJson>,
+}
+
+/// The proof that the ranks of a season are final. It is the same at every node, for ever.
+#[derive(Serialize, JsonSchema)]
+#[schemars(rename = "Seal")]
+struct SealJson {
+    /// The last log index that could change the ranks.
+    index: u64,
+    /// The digest of the ranking at that index.
+    digest: String,
+}
+
+impl<'a> From<Season<'a>> for SeasonJson<'a> {
+    fn from(season: Season<'a>) -> Self {
+        Self {
+            season: season.name(),
+            kind: match season.kind() {
+                SeasonKind::Calendar(Window::Day) => "day",
+                SeasonKind::Calendar(Window::Week) => "week",
+                SeasonKind::Calendar(Window::Month) => "month",
+                SeasonKind::Named => "named",
+            },
+            open: season.is_open(),
+            from_ms: season.from().0,
+            // The calendar's last season never ends.
+            until_ms: season.until().filter(|until| *until < Timestamp(u64::MAX)).map(|it| it.0),
+            players: season.scores().len(),
+            seal: season
+                .seal()
+                .map(|seal| SealJson { index: seal.index.0, digest: seal.digest.to_string() }),
+        }
+    }
+}
+
+/// The readable seasons of a board.
+#[derive(Serialize, JsonSchema)]
+struct Seasons<'a> {
+    /// The name of the board.
+    board: &'a str,
+    /// The open seasons, then the ended ones, the most recent first.
+    seasons: Vec<SeasonJson<'a>>,
+}
+
+/// `GET /v1/boards/{board}/seasons`
+pub(super) async fn list_seasons(api: Arc<Api>, request: Request) -> Result<Response, Problem> {
+    let board = path::board(&request)?;
+    let mut params = Params::from_query(request.uri().query(), &[PARAMETER])?;
+    let reading = ReadOptions::from_request(&request, &mut params, api.request_timeout)?;
+    let all = |board: Board<'_>, _| {
+        let seasons = board.seasons().map(SeasonJson::from).collect();
+        Ok(json(&Seasons { board: board.id().as_str(), seasons }))
+    };
+    // The tag does not change with the times of the seasons.
+    reading.unconditional().read_board(&api, &board, all).await
+}
+
+/// The seasons that a change has ended or discarded. A list is missing if it is empty.
+#[derive(Default, Serialize, JsonSchema)]
+pub(super) struct EffectsJson<'a> {
+    /// The seasons that were open, and have ended by this request.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    ended: Vec<&'a str>,
+    /// The seasons that this request has deleted, with their scores.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    discarded: Vec<&'a str>,
+}
+
+impl<'a> EffectsJson<'a> {
+    pub(super) fn of(decided: &'a WriteResult) -> Self {
+        let Some(effects) = &decided.effects else { return Self::default() };
+        let texts = |names: &'a [Arc<str>]| names.iter().map(|name| &**name).collect();
+        Self { ended: texts(&effects.ended), discarded: texts(&effects.discarded) }
+    }
+}
+
+/// A season that was ended, sealed or reopened.
+#[derive(Serialize, JsonSchema)]
+struct SeasonChanged<'a> {
+    /// The name of the board.
+    board: &'a str,
+    /// The season, as the request names it.
+    season: &'a str,
+    #[serde(flatten)]
+    effects: EffectsJson<'a>,
+}
+
+/// Each action with its suffix, its name and summary in the reference, and what it needs.
+const ACTIONS: [(SeasonAction, &str, &str, &str, &str); 3] = [
+    (
+        SeasonAction::End,
+        ":end",
+        "endSeason",
+        "End a season",
+        "Only a named season can be ended; the calendar ends its own.",
+    ),
+    (
+        SeasonAction::Seal,
+        ":seal",
+        "sealSeason",
+        "Make a season's ranks final",
+        "Only a season that has ended can be sealed.",
+    ),
+    (
+        SeasonAction::Reopen,
+        ":reopen",
+        "reopenSeason",
+        "Reopen a season, and end the open one",
+        "Only a named season that is not sealed can be reopened.",
+    ),
+];
+
+/// `POST /v1/boards/{board}/seasons/{season}:end`, `:seal` and `:reopen`
+pub(super) async fn change_season(api: Arc<Api>, request: Request) -> Result<Response, Problem> {
+    let board = path::board(&request)?;
+    let suffixes = ACTIONS.map(|(_, suffix, ..)| suffix);
+    let (season, at) = path::season_and_suffix(&request, &suffixes)?;
+    let (action, .., needs) = ACTIONS[at];
+    let (_, writing) = WriteOptions::parse(request, &[], api.request_timeout).await?;
+    let change = AdminChange::Season { board: board.as_str(), season: &season, action };
+    let decided = writing.propose_admin(&api, &change, None).await?;
+    let decided = decided.unless_refused(Refusal::SeasonOver, Code::SeasonState, needs)?;
+    decided
+        .single_outcome(&board, |it| if it == Outcome::BoardChanged { Ok(()) } else { Err(it) })?;
+    let effects = EffectsJson::of(&decided);
+    Ok(decided.respond(&SeasonChanged { board: board.as_str(), season: &season, effects }))
+}
+
+pub(super) fn describe(document: &mut Document) {
+    let week = SeasonJson {
+        season: "2026-W51",
+        kind: "week",
+        open: true,
+        from_ms: 1_765_756_800_000,
+        until_ms: Some(1_766_361_600_000),
+        players: 3,
+        seal: None,
+    };
+    document
+        .operation(&routes::LIST_SEASONS, "listSeasons", "List a board's seasons")
+        .board_read()
+        .json_response(
+            StatusCode::OK,
+            "The seasons",
+            &Seasons { board: "race", seasons: vec![week] },
+        )
+        .finish();
+    let changed =
+        SeasonChanged { board: "race", season: "spring", effects: EffectsJson::default() };
+    for (_, suffix, id, summary, needs) in ACTIONS {
+        document
+            .operation(&routes::CHANGE_SEASON, id, summary)
+            .path_suffix(suffix)
+            .with_description(&format!("{needs} Doing it again changes nothing."))
+            .conditional_write()
+            .error_codes(&[Code::CrossOrigin, Code::UnknownSeason, Code::SeasonState])
+            .json_response(StatusCode::OK, "Done", &changed)
+            .finish();
+    }
+}

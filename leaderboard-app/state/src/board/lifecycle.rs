@@ -1,0 +1,341 @@
+//! The lifecycle of a board's seasons: they begin, end, may be reopened, are sealed, and are
+//! discarded.
+//!
+//! Invariant: a sealed season never opens again, and none of its scores and ranks changes.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use bytes::BufMut;
+use raft_state_machine::{LogIndex, Timestamp};
+
+use super::{ApplyContext, BoardState, SeasonEnd, SeasonKind, SeasonState};
+use crate::calendar::{Span, Window};
+use crate::discard::drop_in_background;
+use crate::encoding::codec;
+use crate::encoding::digest::Digest;
+use crate::extra_rules::{ExtraRules, ExtraRulesChange};
+use crate::reply::Refusal;
+use crate::rules::{Rules, SeasonName};
+use crate::types::BoardId;
+
+/// What an administrator does with a season. Doing it again changes nothing.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum SeasonAction {
+    /// Ends a named season.
+    End,
+    /// Makes the ranks of an ended season final.
+    Seal,
+    /// Opens a named season again that is not sealed, and ends the open one.
+    Reopen,
+}
+
+impl SeasonAction {
+    pub(crate) const ALL: [Self; 3] = [Self::End, Self::Seal, Self::Reopen];
+}
+
+/// The seasons that a change has ended or discarded.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Effects {
+    /// The names of the seasons that were open, and are no longer.
+    pub ended: Vec<Arc<str>>,
+    /// The names of the seasons that are gone, with their scores.
+    pub discarded: Vec<Arc<str>>,
+}
+
+/// The part of a board that only commands of version 5 change.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Extension {
+    pub(crate) rules: ExtraRules,
+    /// The last entry that had effects, and these, for the answer to a retry.
+    pub(crate) effects: (LogIndex, Arc<Effects>),
+}
+
+impl Extension {
+    /// Appends the rules and the index of the effects.
+    pub(crate) fn encode_into(&self, bytes: &mut impl BufMut) {
+        ExtraRulesChange::from(self.rules).encode_into(bytes);
+        bytes.put_u64_le(self.effects.0.0);
+    }
+
+    /// Hashes `e`, the board, and the bytes of [`Self::encode_into`].
+    pub(super) fn digest(&self, board: &BoardId) -> Digest {
+        let mut digest = Digest::default();
+        let put = |bytes: &mut &mut [u8]| {
+            bytes.put_u8(b'e');
+            codec::put_short_text(bytes, board.as_str());
+            self.encode_into(bytes);
+        };
+        codec::with_stack_buffer(put, |bytes| digest.add(bytes));
+        digest
+    }
+}
+
+impl BoardState {
+    /// Ends the seasons whose time is over, begins the next ones, and seals those that are due.
+    pub(crate) fn roll_over_seasons(&mut self, by: ApplyContext) {
+        let now = by.now;
+        if now < self.next_end {
+            return;
+        }
+        if self.extra_rules().season_until_ms.is_some_and(|until| until <= now.0) {
+            self.set_named_season(None);
+        }
+        self.end_seasons(
+            |season| matches!(season.until, SeasonEnd::Planned(end) if end <= now),
+            now,
+        );
+        self.begin_seasons(by);
+        let rules = self.extra_rules();
+        let is_due =
+            |season: &&mut SeasonState| seal_time(season, &rules).is_some_and(|at| at <= now);
+        self.ended.iter_mut().filter(is_due).for_each(|season| season.seal(by.index));
+        self.next_end = self.compute_next_end();
+    }
+
+    /// The earliest time at which a season ends or is sealed.
+    pub(crate) const fn next_end(&self) -> Timestamp {
+        self.next_end
+    }
+
+    /// The latest begin of an open calendar season.
+    pub(crate) fn latest_season_start(&self) -> Timestamp {
+        let of_calendar = self.open.iter().filter(|season| season.kind != SeasonKind::Named);
+        of_calendar.map(|season| season.from).max().unwrap_or_default()
+    }
+
+    pub(super) fn compute_next_end(&self) -> Timestamp {
+        let ends = self.open.iter().filter_map(|season| match season.until {
+            SeasonEnd::Planned(end) => Some(end),
+            SeasonEnd::Open | SeasonEnd::Ended(_) => None,
+        });
+        let rules = self.extra_rules();
+        let seals = self.ended.iter().filter_map(|season| seal_time(season, &rules));
+        ends.chain(seals).min().unwrap_or(Timestamp(u64::MAX))
+    }
+
+    pub(super) fn end_seasons(&mut self, is_over: impl Fn(&SeasonState) -> bool, now: Timestamp) {
+        for mut season in self.open.extract_if(.., |season| is_over(season)) {
+            if season.standings.len() > 0 || self.extension.is_some() {
+                season.end(now);
+                self.ended.push(season);
+            }
+        }
+        self.prune_ended_seasons();
+    }
+
+    /// Keeps the latest `seasons_kept` of each kind. Empty ones push out none with players.
+    fn prune_ended_seasons(&mut self) {
+        let (kept, lists_empty) = (usize::from(self.rules.seasons_kept), self.extension.is_some());
+        let is_empty = |season: &SeasonState| lists_empty && season.standings.len() == 0;
+        for kind in SeasonKind::ALL {
+            let of_kind = self.ended.iter().filter(|season| season.kind == kind);
+            let mut later_with_players = of_kind.clone().filter(|it| !is_empty(it)).count();
+            let mut later = of_kind.count();
+            let goes = |season: &mut SeasonState| {
+                if season.kind != kind {
+                    return false;
+                }
+                later -= 1;
+                later_with_players -= usize::from(!is_empty(season));
+                kept <= if is_empty(season) { later } else { later_with_players }
+            };
+            self.ended.extract_if(.., goes).for_each(drop_in_background);
+        }
+    }
+
+    /// The day, week or month of this moment.
+    pub(super) fn span_at(&self, window: Window, now: Timestamp) -> Span {
+        let rules = self.extra_rules();
+        window.local_span_at(now, rules.utc_offset_minutes, rules.week_start)
+    }
+
+    /// Begins the seasons that the rules ask for.
+    pub(super) fn begin_seasons(&mut self, by: ApplyContext) {
+        for window in self.rules.windows.iter() {
+            if !self.open.iter().any(|season| season.kind == SeasonKind::Calendar(window)) {
+                self.begin_calendar_season(window, by);
+            }
+        }
+        let until = self.extra_rules().season_until_ms.map(Timestamp);
+        let until = until.map_or(SeasonEnd::Open, SeasonEnd::Planned);
+        if let Some(open) = self.open.iter_mut().find(|season| season.kind == SeasonKind::Named) {
+            open.until = until;
+        } else if let Some(name) = &self.rules.season {
+            let (kind, name) = (SeasonKind::Named, name.as_str());
+            let season = SeasonState::new(&self.id, &self.rules, kind, name, by.now, until);
+            self.begin_season(season, by.index);
+        }
+        self.next_end = self.compute_next_end();
+    }
+
+    fn begin_calendar_season(&mut self, window: Window, by: ApplyContext) {
+        let span = self.span_at(window, by.now);
+        let until = SeasonEnd::Planned(span.until);
+        // A season that was sealed before its time was over stays, and the rest gets a number.
+        let mut name = span.label.clone();
+        for number in 2.. {
+            if !self.ended.iter().any(|season| season.seal.is_some() && season.has_name(&name)) {
+                break;
+            }
+            name = format!("{}.{number}", span.label);
+        }
+        let before = self.ended.iter().position(|season| season.has_name(&name));
+        let season = match before.map(|at| self.ended.remove(at)) {
+            // The season goes on: the rules had left it out for a part of its time.
+            Some(season) if !season.ended_at_or_after(span.until) => {
+                SeasonState { until, ..season }
+            }
+            // There is none, or its scores date from when the clock was ahead and do not belong to
+            // this time.
+            other => {
+                other.into_iter().for_each(drop_in_background);
+                let kind = SeasonKind::Calendar(window);
+                SeasonState::new(&self.id, &self.rules, kind, &name, span.from, until)
+            }
+        };
+        self.begin_season(season, by.index);
+    }
+
+    fn begin_season(&mut self, mut season: SeasonState, index: LogIndex) {
+        season.standings.start_history_at(index);
+        self.open.push(season);
+    }
+
+    /// The extra rules after a change that leads to `rules`.
+    pub(super) fn next_extra_rules(
+        &self,
+        rules: &Rules,
+        change: ExtraRulesChange,
+        now: Timestamp,
+    ) -> Result<ExtraRules, Refusal> {
+        let mut before = self.extra_rules();
+        // An end time belongs to one season.
+        before.season_until_ms =
+            before.season_until_ms.filter(|_| rules.season == self.rules.season);
+        let next = change.applied_to(&before);
+        match next.season_until_ms {
+            Some(until) if rules.season.is_none() || until <= now.0 => Err(Refusal::InvalidRules),
+            _ => Ok(next),
+        }
+    }
+
+    /// Moves the open days, weeks and months to the new calendar. One that is ahead of it keeps its
+    /// end.
+    pub(super) fn set_extra_rules(&mut self, rules: ExtraRules, by: ApplyContext) {
+        let before = std::mem::replace(&mut self.extension.get_or_insert_default().rules, rules);
+        if (before.utc_offset_minutes, before.week_start)
+            == (rules.utc_offset_minutes, rules.week_start)
+        {
+            return;
+        }
+        for window in Window::ALL {
+            let (span, kind) = (self.span_at(window, by.now), SeasonKind::Calendar(window));
+            let Some(at) = self.open.iter().position(|season| season.kind == kind) else {
+                continue;
+            };
+            let season = &mut self.open[at];
+            if season.has_label(&span.label) {
+                (season.from, season.until) = (span.from, SeasonEnd::Planned(span.until));
+            } else if *season.name < *span.label {
+                self.end_seasons(|season| season.kind == kind, by.now);
+            } else if season.standings.len() == 0 {
+                self.open.remove(at);
+            }
+        }
+    }
+
+    fn set_named_season(&mut self, name: Option<SeasonName>) {
+        self.rules.season = name;
+        self.extension.get_or_insert_default().rules.season_until_ms = None;
+    }
+
+    /// A season by its name or an alias, as [`Board::season`](super::Board::season) describes.
+    pub(super) fn find_season(&self, name: &str) -> Option<&SeasonState> {
+        let mut seasons = self.open.iter().chain(&self.ended);
+        seasons.clone().find(|season| season.matches_name_or_alias(name)).or_else(|| {
+            let kind = match name.strip_prefix("previous")? {
+                "-day" => SeasonKind::Calendar(Window::Day),
+                "-week" => SeasonKind::Calendar(Window::Week),
+                "-month" => SeasonKind::Calendar(Window::Month),
+                "" if seasons.any(|season| season.kind == SeasonKind::Named) => SeasonKind::Named,
+                "" => SeasonKind::Calendar(self.rules.windows.iter().last()?),
+                _ => return None,
+            };
+            self.ended.iter().rfind(|season| season.kind == kind)
+        })
+    }
+
+    /// Ends, seals or reopens a season.
+    pub(crate) fn change_season(
+        &mut self,
+        name: &str,
+        action: SeasonAction,
+        by: ApplyContext,
+    ) -> Result<(), Refusal> {
+        let season = self.find_season(name).ok_or(Refusal::UnknownSeason)?;
+        let at = self.ended.iter().position(|it| it.name == season.name);
+        let is_named = |season: &SeasonState| season.kind == SeasonKind::Named;
+        match (action, at) {
+            (SeasonAction::End, Some(_)) | (SeasonAction::Reopen, None) => return Ok(()),
+            (SeasonAction::End, None) if is_named(season) => {
+                self.set_named_season(None);
+                self.end_seasons(is_named, by.now);
+            }
+            (SeasonAction::Seal, Some(at)) => {
+                self.extension.get_or_insert_default();
+                self.ended[at].seal(by.index);
+            }
+            (SeasonAction::Reopen, Some(at)) if is_named(season) && season.seal.is_none() => {
+                let name = SeasonName::new(&season.name).map_err(|_| Refusal::SeasonOver)?;
+                let season = SeasonState { until: SeasonEnd::Open, ..self.ended.remove(at) };
+                self.set_named_season(Some(name));
+                self.end_seasons(is_named, by.now);
+                self.begin_season(season, by.index);
+            }
+            _ => return Err(Refusal::SeasonOver),
+        }
+        self.next_end = self.compute_next_end();
+        self.roll_over_seasons(by);
+        Ok(())
+    }
+
+    /// Makes a change of version 5, and records the seasons that it ends or discards.
+    pub(crate) fn record_effects(
+        &mut self,
+        by: ApplyContext,
+        change: impl FnOnce(&mut Self) -> Result<(), Refusal>,
+    ) -> Result<(), Refusal> {
+        self.roll_over_seasons(by);
+        let names = |seasons: &[SeasonState]| -> BTreeSet<Arc<str>> {
+            seasons.iter().map(|season| Arc::clone(&season.name)).collect()
+        };
+        let all = |board: &Self| &names(&board.open) | &names(&board.ended);
+        let (were_open, were_there) = (names(&self.open), all(self));
+        change(self)?;
+        let effects = Effects {
+            ended: were_open.difference(&names(&self.open)).cloned().collect(),
+            discarded: were_there.difference(&all(self)).cloned().collect(),
+        };
+        if effects != Effects::default() {
+            self.extension.get_or_insert_default().effects = (by.index, Arc::new(effects));
+        }
+        Ok(())
+    }
+
+    /// The effects of the entry at `index`, unless those of a later one have replaced them.
+    pub(crate) fn effects_of(&self, index: LogIndex) -> Option<Effects> {
+        let (last, effects) = &self.extension.as_ref()?.effects;
+        (self.created <= index && *last <= index)
+            .then(|| if *last == index { Effects::clone(effects) } else { Effects::default() })
+    }
+}
+
+/// When the rules seal a season that has ended, and has no seal.
+fn seal_time(season: &SeasonState, rules: &ExtraRules) -> Option<Timestamp> {
+    let SeasonEnd::Ended(end) = season.until else { return None };
+    let grace = rules.seal_after_seconds.filter(|_| season.seal.is_none())?;
+    Some(Timestamp(end.0.saturating_add(u64::from(grace) * 1000)))
+}

@@ -1,0 +1,347 @@
+use proptest::prelude::*;
+use raft_state_machine::{AppliedEntry, LogIndex, StateMachine as _, Term};
+
+use super::*;
+use crate::board::{Board, Effects, Seal, SeasonAction, Submission};
+use crate::calendar::{WeekStart, Window};
+use crate::extra_rules::ExtraRulesChange;
+use crate::idempotency::IdempotencyKey;
+use crate::log::change::Change;
+use crate::log::condition::Condition;
+use crate::rules::{Bounds, RANKINGS, RulesChange, SeasonName, Windows};
+use crate::types::{BoardId, Score};
+
+const HOUR: u64 = 3_600_000;
+/// A Saturday, 0:00 UTC.
+const START: u64 = 1_798_243_200_000;
+const OVER: Outcome = Outcome::Refused(Refusal::SeasonOver);
+
+/// A state with the board `b`, and a twin that is restored from its snapshot before each entry.
+struct Game {
+    state: Leaderboard,
+    index: u64,
+    now: u64,
+}
+
+impl Game {
+    fn new(rules: RulesChange, extra: ExtraRulesChange) -> Self {
+        let mut game = Self { state: Leaderboard::default(), index: 0, now: START };
+        assert_eq!(game.set(rules, extra).replies.single(), Some(Outcome::BoardCreated));
+        game
+    }
+
+    fn apply(&mut self, command: bytes::Bytes) -> bytes::Bytes {
+        self.index += 1;
+        let position = LogPosition::new(Term(1), LogIndex(self.index));
+        let entry = AppliedEntry::new(position, Timestamp(self.now), command);
+        let mut twin = Leaderboard::from_snapshot(&self.state.to_snapshot()).unwrap();
+        let reply = self.state.apply(&entry);
+        assert_eq!(twin.apply(&entry), reply);
+        assert_eq!(twin.to_snapshot(), self.state.to_snapshot());
+        reply
+    }
+
+    fn admin(&mut self, change: &AdminChange<'_>, key: Option<&str>) -> AdminReply {
+        let key = key.map(|key| IdempotencyKey::new(key).unwrap());
+        let command = change.encode(key.as_ref(), &Condition::Always, None);
+        assert_eq!(AdminCommand::decode(&command).unwrap().change, *change);
+        AdminReply::decode(&self.apply(command)).unwrap()
+    }
+
+    fn set(&mut self, rules: RulesChange, extra: ExtraRulesChange) -> AdminReply {
+        self.admin(&set_board(rules, extra), None)
+    }
+
+    fn season(&mut self, action: SeasonAction, season: &str) -> Outcome {
+        self.admin(&AdminChange::Season { board: "b", season, action }, None)
+            .replies
+            .single()
+            .unwrap()
+    }
+
+    fn change(&mut self, change: &Change<'_>) -> Outcome {
+        let replies =
+            Replies::decode(&self.apply(change.encode_v2(None, &Condition::Always))).unwrap();
+        replies.single().unwrap_or_else(|| replies.per_score()[0])
+    }
+
+    fn submit(&mut self, player: &str, score: i64) -> Outcome {
+        self.change(&Change::Submit {
+            board: "b",
+            season: None,
+            scores: vec![submission(player, score)],
+        })
+    }
+
+    /// Lets time pass, and proposes what a leader would.
+    fn wait(&mut self, ms: u64) {
+        self.now += ms;
+        if let Some(due) = self.state.due(Timestamp(self.now)) {
+            self.change(&due);
+        }
+    }
+
+    fn board(&self) -> Board<'_> {
+        self.state.board(&BoardId::new("b").unwrap()).unwrap()
+    }
+
+    /// The names of the seasons: `*` marks an open one, `!` a sealed one.
+    fn seasons(&self) -> String {
+        let mark = |open, sealed| {
+            if open {
+                "*"
+            } else if sealed {
+                "!"
+            } else {
+                ""
+            }
+        };
+        let seasons = self.board().seasons();
+        let seasons =
+            seasons.map(|it| it.name().to_owned() + mark(it.is_open(), it.seal().is_some()));
+        seasons.collect::<Vec<_>>().join(" ")
+    }
+
+    fn rows(&self, season: &str) -> Vec<(u64, Option<&str>, i64)> {
+        let rows = self.board().season(season).unwrap().scores().rows_at(0);
+        rows.map(|row| (row.rank, row.name(), row.place.score.get())).collect()
+    }
+}
+
+fn set_board(rules: RulesChange, extra: ExtraRulesChange) -> AdminChange<'static> {
+    AdminChange::SetBoard { board: "b", presence: Presence::Either, rules, extra, replaces: false }
+}
+
+fn submission(player: &str, score: i64) -> Submission<'_> {
+    Submission { player, score: Score::new(score).unwrap(), metadata: Some("1") }
+}
+
+fn named(season: &str) -> RulesChange {
+    RulesChange { season: Some(SeasonName::new(season).ok()), ..RulesChange::default() }
+}
+
+fn windows(windows: &[Window]) -> RulesChange {
+    RulesChange {
+        windows: Some(windows.iter().copied().collect::<Windows>()),
+        ..RulesChange::default()
+    }
+}
+
+fn no_extra() -> ExtraRulesChange {
+    ExtraRulesChange::default()
+}
+
+#[test]
+fn sealed_season_refuses_corrections_and_keeps_erased_row() {
+    let mut game = Game::new(named("w1"), no_extra());
+    for (player, score) in [("gus", 9), ("hal", 8), ("ida", 7)] {
+        game.submit(player, score);
+    }
+    assert_eq!(game.season(SeasonAction::Seal, "w1"), OVER, "it is open");
+    game.set(named("w2"), no_extra());
+    assert_eq!(game.season(SeasonAction::Seal, "previous"), Outcome::BoardChanged);
+    let (seal, season) = (game.board().season("w1").unwrap().seal(), "w1");
+    assert_eq!(seal.unwrap().index, LogIndex(game.index));
+    let score = submission("new", 99);
+    assert_eq!(game.change(&Change::SetScore { board: "b", season: Some(season), score }), OVER);
+    assert_eq!(game.change(&Change::RemoveFromSeason { board: "b", season, player: "hal" }), OVER);
+    assert_eq!(game.season(SeasonAction::Reopen, season), OVER);
+    game.change(&Change::RemovePlayer { board: None, player: "gus" });
+    game.admin(&AdminChange::Ban { player: "hal" }, None);
+    assert_eq!(game.season(SeasonAction::Seal, season), Outcome::BoardChanged);
+    assert_eq!(game.rows(season), [(1, None, 9), (2, Some("hal"), 8), (3, Some("ida"), 7)]);
+    assert_eq!(game.board().season(season).unwrap().seal(), seal);
+    assert!(!game.state.to_snapshot().windows(3).any(|bytes| bytes == b"gus"));
+}
+
+#[test]
+fn tokyo_week_ends_and_is_sealed_without_a_job() {
+    let extra = ExtraRulesChange {
+        utc_offset_minutes: Some(540),
+        week_start: Some(WeekStart::Sunday),
+        seal_after_seconds: Some(Some(3600)),
+        ..no_extra()
+    };
+    let mut game = Game::new(windows(&[Window::Week]), extra);
+    game.submit("ann", 1);
+    for (wait, seasons) in [
+        (15 * HOUR - 1, "2026-W52*"),
+        (1, "2026-W53* 2026-W52"),
+        (HOUR - 1, "2026-W53* 2026-W52"),
+        (1, "2026-W53* 2026-W52!"),
+        (7 * 24 * HOUR, "2027-W01* 2026-W53! 2026-W52!"),
+    ] {
+        game.wait(wait);
+        assert_eq!(game.seasons(), seasons);
+    }
+    assert_eq!(game.rows("previous"), [], "nobody raced last week");
+}
+
+#[test]
+fn named_season_ends_at_its_time_and_passes_it_to_no_other() {
+    let until = |ms| ExtraRulesChange { season_until_ms: Some(Some(START + ms)), ..no_extra() };
+    let mut game = Game::new(named("w1"), until(HOUR));
+    let invalid = Some(Outcome::Refused(Refusal::InvalidRules));
+    assert_eq!(game.set(named("w1"), until(0)).replies.single(), invalid, "it is past");
+    assert_eq!(game.set(named(""), until(HOUR)).replies.single(), invalid, "there is no season");
+    game.wait(2 * HOUR);
+    assert_eq!((&*game.seasons(), &game.board().rules().season), ("w1", &None));
+    assert_eq!(game.board().season("w1").unwrap().until(), Some(Timestamp(START + HOUR)));
+    assert_eq!(game.set(named("w1"), until(HOUR)).replies.single(), Some(OVER));
+    game.set(named("w2"), until(3 * HOUR));
+    game.set(named("w3"), no_extra());
+    game.wait(2 * HOUR);
+    assert_eq!(game.seasons(), "w3* w2 w1");
+}
+
+#[test]
+fn accidental_end_is_named_also_to_a_retry_and_can_be_undone() {
+    let mut game = Game::new(named("w1"), no_extra());
+    game.submit("ann", 1);
+    game.set(named("w2"), no_extra());
+    game.submit("bea", 2);
+    let accident = set_board(RulesChange { seasons_kept: Some(1), ..named("") }, no_extra());
+    let effects = Some(Effects { ended: vec!["w2".into()], discarded: vec!["w1".into()] });
+    assert_eq!(game.admin(&accident, Some("k")).effects, effects);
+    assert_eq!(game.season(SeasonAction::Reopen, "w2"), Outcome::BoardChanged);
+    let again = game.admin(&accident, Some("k"));
+    assert_eq!((again.replies.replayed, again.effects), (true, effects));
+    game.submit("cat", 3);
+    assert_eq!(game.rows("current"), [(1, Some("cat"), 3), (2, Some("bea"), 2)]);
+}
+
+#[test]
+fn request_decided_in_version_3_is_replayed_in_version_5() {
+    let mut game = Game::new(named("w1"), no_extra());
+    let change = Change::SetBoard { board: "b", presence: Presence::Either, rules: named("w2") };
+    game.apply(change.encode_v3(IdempotencyKey::new("k").ok().as_ref(), &Condition::Always, None));
+    assert!(game.admin(&set_board(named("w2"), no_extra()), Some("k")).replies.replayed);
+}
+
+#[test]
+fn empty_seasons_push_out_none_with_players() {
+    let mut game = Game::new(RulesChange { seasons_kept: Some(2), ..named("a") }, no_extra());
+    game.submit("ann", 1);
+    for season in ["b", "c", "d", "e"] {
+        game.set(named(season), no_extra());
+    }
+    assert_eq!(game.seasons(), "e* d c a");
+}
+
+#[test]
+fn board_of_older_commands_forgets_empty_seasons_and_keeps_its_snapshot_version() {
+    let mut game = Game { state: Leaderboard::default(), index: 0, now: START };
+    for season in ["w1", "w2", "w1"] {
+        game.change(&Change::SetBoard {
+            board: "b",
+            presence: Presence::Either,
+            rules: named(season),
+        });
+    }
+    assert_eq!((&*game.seasons(), game.state.to_snapshot()[0]), ("w1*", 2));
+}
+
+#[test]
+fn banned_player_leaves_open_rankings_and_is_refused_until_lifted() {
+    let mut game = Game::new(named("w1"), no_extra());
+    game.submit("cheat", 9);
+    game.set(named("w2"), no_extra());
+    game.submit("cheat", 9);
+    game.submit("ann", 1);
+    let banned = game.admin(&AdminChange::Ban { player: "cheat" }, None).replies.single();
+    assert_eq!(banned, Some(Outcome::PlayerRemoved { boards: 1 }));
+    assert_eq!((game.board().all_time().len(), game.rows("w2").len()), (1, 1));
+    assert_eq!(game.rows("w1"), [(1, Some("cheat"), 9)]);
+    let score = submission("cheat", 9);
+    assert_eq!(game.submit("cheat", 9), super::super::BANNED);
+    assert_eq!(
+        game.change(&Change::SetScore { board: "b", season: None, score }),
+        super::super::BANNED
+    );
+    assert!(game.change(&Change::RenamePlayer { player: "ann", to: "cheat" }).is_refusal());
+    game.admin(&AdminChange::Unban { player: "cheat" }, None);
+    assert!(matches!(game.submit("cheat", 9), Outcome::Added(_)));
+}
+
+#[test]
+fn submission_bounds_limit_one_score_and_not_the_sum() {
+    let bounds = Bounds { min: Score::new(0).unwrap(), max: Score::new(1000).unwrap() };
+    let sum = RulesChange { operator: Some(crate::rules::Operator::Sum), ..named("w1") };
+    let mut game =
+        Game::new(sum, ExtraRulesChange { submission_bounds: Some(bounds), ..no_extra() });
+    for score in [900, 1001, -1, 200] {
+        assert_eq!(game.submit("ann", score).is_refusal(), !(0..=1000).contains(&score));
+    }
+    assert_eq!(game.rows("w1"), [(1, Some("ann"), 1100)]);
+}
+
+/// Makes one of all kinds of changes.
+fn random_change(game: &mut Game, kind: u8, pick: u8) {
+    let player = ["ann", "bea", "cat", "dan"][usize::from(pick % 4)];
+    let seasons: Vec<String> = game.board().seasons().map(|it| it.name().to_owned()).collect();
+    let season = seasons.get(usize::from(pick) % (seasons.len() + 1)).map_or("previous", |it| it);
+    let (board, score) = ("b", submission(player, i64::from(pick % 3)));
+    let extra = ExtraRulesChange {
+        utc_offset_minutes: Some([0, 840, -720][usize::from(pick % 3)]),
+        week_start: Some(WeekStart::ALL[usize::from(pick % 7)]),
+        seal_after_seconds: Some([None, Some(0), Some(7200)][usize::from(pick / 3 % 3)]),
+        ..no_extra()
+    };
+    let until = ExtraRulesChange { season_until_ms: Some(Some(game.now + 5 * HOUR)), ..no_extra() };
+    let capacity = Some(std::num::NonZeroU64::new((pick % 3).into()));
+    match kind {
+        0 => drop(game.set(named(["", "a", "b", "c"][usize::from(pick % 4)]), no_extra())),
+        1 => drop(game.set(windows(&Window::ALL[..usize::from(pick % 4)]), no_extra())),
+        2 => drop(game.set(RulesChange::default(), if pick < 200 { extra } else { until })),
+        3 => drop(game.set(RulesChange { capacity, ..RulesChange::default() }, no_extra())),
+        4..7 => drop(game.season(SeasonAction::ALL[usize::from(kind - 4)], season)),
+        7 => drop(game.change(&Change::SetScore { board, season: Some(season), score })),
+        8 => drop(game.change(&Change::RemoveFromSeason { board, season, player })),
+        9 => drop(game.change(&Change::RemovePlayer { board: None, player })),
+        10 => drop(game.change(&Change::RenamePlayer { player, to: "eve" })),
+        11 => drop(game.admin(&AdminChange::Ban { player }, None)),
+        12 => drop(game.admin(&AdminChange::Unban { player }, None)),
+        13 => {
+            let now = Timestamp(game.now - u64::from(pick) * HOUR);
+            game.change(&Change::SetTime { now, back: true });
+        }
+        14 | 15 => game.wait(u64::from(pick) * HOUR / 4),
+        _ => drop(game.submit(player, i64::from(pick % 3))),
+    }
+}
+
+proptest! {
+    #[test]
+    fn sealed_ranks_survive_any_changes(
+        ranking in prop::sample::select(&RANKINGS[..]),
+        changes in prop::collection::vec((0_u8..22, any::<u8>()), 0..60),
+    ) {
+        let rules = RulesChange { ranking: Some(ranking), seasons_kept: Some(400), ..windows(&Window::ALL) };
+        let mut game = Game::new(rules, no_extra());
+        let mut sealed: Vec<(String, Seal, Vec<_>)> = Vec::new();
+        for (kind, pick) in changes {
+            random_change(&mut game, kind, pick);
+            let now: Vec<_> = game.board().seasons().filter_map(|season| {
+                let rows = season.scores().rows_at(0).map(|row| (row.rank, row.place)).collect();
+                Some((season.name().to_owned(), season.seal().filter(|_| !season.is_open())?, rows))
+            }).collect();
+            prop_assert!(sealed.iter().all(|it| now.contains(it)), "{sealed:?} became {now:?}");
+            sealed = now;
+            let scores = game.board().all_time();
+            for rank in 0..6 {
+                let before = scores.rows_at(0).filter(|row| row.rank < rank).count();
+                prop_assert_eq!(scores.count_before_rank(rank), before as u64);
+            }
+        }
+    }
+
+    #[test]
+    fn arbitrary_bytes_of_version_5_never_panic(
+        kind in prop::sample::select(&[3_u8, 13, 14, 15, 16, 17][..]),
+        rest in prop::collection::vec(prop_oneof![0_u8..3, Just(b'b'), any::<u8>()], 0..30),
+    ) {
+        let mut game = Game::new(named("b"), no_extra());
+        let reply = game.apply([&[5, kind, 0, 0, 0], &rest[..]].concat().into());
+        prop_assert!(AdminReply::decode(&reply).is_ok());
+    }
+}
