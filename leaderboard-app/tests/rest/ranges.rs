@@ -73,7 +73,7 @@ async fn rank_range_and_around_return_requested_rows() {
         let window = client.get(&format!("/v1/boards/b/{target}")).await.json();
         assert_eq!(player_names(&window), expected, "{target}");
     }
-    for bad in ["ranks?from=3&to=2", "ranks?from=1&to=1001", "players/5/around?above=501"] {
+    for bad in ["ranks?from=3&to=2", "ranks?n=1001", "players/5/around?above=501"] {
         assert_eq!(client.get(&format!("/v1/boards/b/{bad}")).await.json()["code"], "out_of_range");
     }
     server.stop().await;

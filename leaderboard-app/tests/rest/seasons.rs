@@ -148,7 +148,12 @@ async fn banned_player_is_refused_on_every_way_in() {
     assert_eq!(call(client, "PUT", "/bans/zoe%CC%88", Value::Null).await["boards"], 1);
     assert_eq!(call(client, "GET", "/bans", Value::Null).await["players"], json!(["zoë"]));
     assert_eq!(lap(client, "zoe\u{308}", 9).await["code"], "player_banned");
-    client.vote("zoë", 1).await.assert_problem(403, "player_banned", "not_applied", "never");
+    client.post_json("/add_vote", r#"{"player":"zoë"}"#).await.assert_problem(
+        403,
+        "player_banned",
+        "not_applied",
+        "never",
+    );
     let both =
         json!({ "scores": [{ "player": "zoë", "score": 1 }, { "player": "ann", "score": 1 }] });
     let results = &call(client, "POST", "scores", both).await["results"];
@@ -158,5 +163,25 @@ async fn banned_player_is_refused_on_every_way_in() {
     );
     call(client, "DELETE", "/bans/zo%C3%AB", Value::Null).await;
     assert_eq!(lap(client, "zoë", 9).await["rank"], 1);
+    server.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn new_commands_wait_until_all_members_know_them() {
+    let server = Server::start().await;
+    let client = server.client;
+    // It never starts, so it never says which commands it knows.
+    let learner = json!({ "id": 2, "raft": "127.0.0.1:1", "http": "127.0.0.1:1", "learner": true });
+    assert_eq!(call(client, "POST", "/cluster/members", learner).await["kind"], "learner");
+    assert_eq!(call(client, "PUT", "", json!({ "season": "w1" })).await["created"], true);
+    for (method, path, body) in [
+        ("PATCH", "", json!({ "decimals": 3 })),
+        ("POST", "seasons/w1:end", Value::Null),
+        ("PUT", "/bans/ann", Value::Null),
+    ] {
+        assert_eq!(call(client, method, path, body).await["code"], "nodes_differ", "{path}");
+    }
+    call(client, "DELETE", "/cluster/members/2", Value::Null).await;
+    assert_eq!(call(client, "POST", "seasons/w1:end", Value::Null).await["ended"], json!(["w1"]));
     server.stop().await;
 }

@@ -161,7 +161,7 @@ impl Standings {
         self.index.count_before(Key::first_with(sort_key(score, self.order))) as u64
     }
 
-    /// Reads the places that [`encode_into`](Self::encode_into) will change for these scores, so that the processor
+    /// Reads the places that [`set_score`](Self::set_score) will change for these scores, so that the processor
     /// waits for all of them together and not for one after the other.
     pub(crate) fn prefetch(&self, rules: &Rules, scores: &[(Option<u32>, Score)]) {
         self.places.prefetch(scores.iter().filter_map(|(player, _)| *player));

@@ -233,9 +233,7 @@ impl StatusPoll {
             return Some(text.to_owned());
         };
         if leader.bootstrapping {
-            return Some(
-                "the log does not name the data directories of all voters yet".to_owned(),
-            );
+            return Some("the log does not name the data directories of all voters yet".to_owned());
         }
         let goal = *goal.get_or_insert(leader.last_index);
         leader.members.iter().find_map(|member| {
