@@ -67,6 +67,8 @@ pub(crate) struct BoardState {
     /// as the releases that wrote its log did.
     pub(crate) extension: Option<Extension>,
     next_end: Timestamp,
+    /// A season with players has opened again, and may have banned ones. Only saves work.
+    has_reopened: bool,
 }
 
 impl BoardState {
@@ -96,6 +98,7 @@ impl BoardState {
             ended,
             extension,
             next_end: Timestamp::default(),
+            has_reopened: false,
         };
         board.next_end = board.compute_next_end();
         board

@@ -119,11 +119,13 @@ impl Leaderboard {
         self.boards.get(id).map(|board| board.view(&self.names))
     }
 
-    /// Whether this player is on any board, or was in one of its seasons.
+    /// Whether this player is on any board, was in one of its seasons, or is banned.
     #[doc(hidden)]
     pub fn has_player(&self, player: &Player) -> bool {
         let number = self.names.number_of(player.as_str());
-        number.is_some_and(|number| self.boards.values().any(|board| board.has_player(number)))
+        self.bans.contains(player.as_str())
+            || number
+                .is_some_and(|number| self.boards.values().any(|board| board.has_player(number)))
     }
 
     /// The known idempotency keys.
@@ -427,6 +429,7 @@ impl Leaderboard {
             Change::SetTime { .. } => {
                 for board in self.boards.values_mut() {
                     board.set_time(&mut self.names, by);
+                    board.remove_banned(&self.names, &self.bans, by);
                 }
                 Outcome::BoardChanged
             }
@@ -492,6 +495,7 @@ impl Leaderboard {
             };
             let changed =
                 if extra.is_some() { board.record_effects(by, change) } else { change(board) };
+            board.remove_banned(&self.names, &self.bans, by);
             if players(board) < before {
                 self.collector.request_collection();
             }

@@ -67,7 +67,7 @@ async fn pay(client: Client, paid: &mut BTreeMap<String, Value>, mut payments: u
         for (position, row) in
             rows(client, &format!("season={name}&from=1&to=3")).await.into_iter().enumerate()
         {
-            let key = format!("race/{name}/{}/{position}", season["seal"]["index"]);
+            let key = format!("race/{name}/{}/{position}", season["from_ms"]);
             if !row["player"].is_null() && !paid.contains_key(&key) {
                 let Some(left) = payments.checked_sub(1) else { return };
                 payments = left;
@@ -90,7 +90,7 @@ async fn crashing_payer_pays_each_winner_once() {
     call(client, "PATCH", "", json!({ "season": "w2" })).await;
     pay(client, &mut paid, 9).await;
     assert!(paid.is_empty(), "nothing is sealed");
-    call(client, "POST", "seasons/previous:seal", Value::Null).await;
+    call(client, "POST", "seasons/w1:seal", Value::Null).await;
     let seal = call(client, "GET", "seasons", Value::Null).await["seasons"][1]["seal"].clone();
     pay(client, &mut paid, 2).await;
 
@@ -161,7 +161,7 @@ async fn banned_player_is_refused_on_every_way_in() {
         (&results[0]["error"]["code"], &results[1]["of"]),
         (&json!("player_banned"), &json!(1))
     );
-    call(client, "DELETE", "/bans/zo%C3%AB", Value::Null).await;
+    call(client, "DELETE", "/bans/zoe%CC%88", Value::Null).await;
     assert_eq!(lap(client, "zoë", 9).await["rank"], 1);
     server.stop().await;
 }

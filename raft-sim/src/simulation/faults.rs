@@ -114,7 +114,7 @@ impl<W: Workload> Simulation<W> {
         *self.report.faults.entry(kind).or_default() += 1;
     }
 
-    /// Causes trouble for a new leader: its messages are lost, or it soon crashes, or both.
+    /// Causes trouble for a new leader: it soon crashes, and its messages may be lost before.
     pub(super) fn attack_new_leader(&mut self, id: NodeId) {
         let (curse, seed) = (self.random.f64(), self.random.u64(..));
         if !self.chaos || curse >= self.options.curse || !self.may_inject_for(seed) {

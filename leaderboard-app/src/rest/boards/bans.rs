@@ -81,10 +81,11 @@ struct Unbanned<'a> {
 /// `DELETE /v1/bans/{player}`
 pub(super) async fn unban(api: Arc<Api>, mut request: Request) -> Result<Response, Problem> {
     let player = path::player(&mut request)?;
-    let player = player.as_str();
     let (_, writing) = WriteOptions::parse(request, &[], api.request_timeout).await?;
+    let player = names::resolve_one(&api, writing.deadline, player).await?;
+    let player = player.as_str();
     let decided = writing.propose_admin(&api, &AdminChange::Unban { player }, None).await?;
-    let detail = "No ban has exactly this name.";
+    let detail = "The player is not banned.";
     let decided = decided.unless_refused(Refusal::UnknownPlayer, Code::UnknownPlayer, detail)?;
     let lifted = |it| if it == Outcome::BoardChanged { Ok(()) } else { Err(it) };
     decided.single_outcome(&BoardId::default(), lifted)?;

@@ -121,7 +121,7 @@ impl<'a> EffectsJson<'a> {
 struct SeasonChanged<'a> {
     /// The name of the board.
     board: &'a str,
-    /// The season, as the request names it.
+    /// The name of the season.
     season: &'a str,
     #[serde(flatten)]
     effects: EffectsJson<'a>,

@@ -13,7 +13,7 @@ use super::problem::{Code, Problem};
 
 /// The part of a tag before the digest. Raise it when the JSON of an unchanged state changes:
 /// otherwise clients keep the old form.
-const FORM: &str = "2-";
+const FORM: &str = "3-";
 
 /// The tag of all responses about a board: the same on all nodes, and another after every change.
 ///
@@ -57,8 +57,14 @@ pub(crate) fn parse_if_match(headers: &HeaderMap) -> Result<Condition, Problem> 
     Ok(Condition::OneOf(digests))
 }
 
+/// The digest in a tag of this form or the one before: the state is the same.
 fn parse_digest(tag: &str) -> Option<Digest> {
-    let digits = tag.strip_prefix('"')?.strip_suffix('"')?.strip_prefix(FORM)?;
+    let digits = tag
+        .strip_prefix('"')?
+        .strip_suffix('"')?
+        .split_once('-')
+        .filter(|(form, _)| ["2", "3"].contains(form))?
+        .1;
     let number = u128::from_str_radix(digits, 16).ok()?;
     // Only this spelling of the number is a tag.
     Some(Digest::of(number)).filter(|digest| digest.to_string() == digits)

@@ -164,8 +164,13 @@ impl WriteOptions {
     /// Whether all members know version 5. They do if it is in use, also if this node has not
     /// heard from all of them since it started.
     pub(crate) async fn supports_admin(&self, api: &Api) -> Result<bool, Problem> {
-        Ok(api.all_members_support(admin::VERSION.into())
-            || self.read_stale(api).await?.uses_version_5())
+        if api.all_members_support(admin::VERSION.into()) {
+            return Ok(true);
+        }
+        // Linearizable: an older version would give `PUT` another meaning.
+        let state =
+            api.raft.read_within(Consistency::Linearizable, self.deadline.remaining()).await;
+        Ok(state.map_err(Problem::from_read_error)?.uses_version_5())
     }
 
     async fn propose_encoded(
@@ -382,7 +387,7 @@ pub(crate) fn refusal_to_problem(refusal: Outcome, board: &BoardId) -> Problem {
                     .to_owned(),
             ),
             R::UnknownSeason => {
-                (Code::UnknownSeason, format!("The board {board} has no such season now. A correction needs the name of an ended one."))
+                (Code::UnknownSeason, format!("The board {board} has no such season now. A change needs its own name, as `seasons` lists it."))
             }
             R::PlayerExists => (
                 Code::PlayerExists,

@@ -1,6 +1,7 @@
 //! Corrections by an administrator: each affects one ranking or one player, and nothing else.
 
 use super::{ApplyContext, BoardState, SeasonState, Submission, apply_score, place_of};
+use crate::bans::Bans;
 use crate::ranking::names::Names;
 use crate::ranking::standings::{Standings, placeholder};
 use crate::reply::{Outcome, Refusal};
@@ -103,6 +104,18 @@ impl BoardState {
             standings.drop_history();
         }
         was_there
+    }
+
+    /// Call this when a season may have opened again: no open ranking has a banned player.
+    pub(crate) fn remove_banned(&mut self, names: &Names, bans: &Bans, by: ApplyContext) {
+        if !std::mem::take(&mut self.has_reopened) {
+            return;
+        }
+        for name in bans.after("") {
+            if let Some(number) = names.number_of(name) {
+                self.remove_from_open_rankings(number, name, by);
+            }
+        }
     }
 
     /// Returns false if the player was on none.

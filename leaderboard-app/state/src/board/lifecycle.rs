@@ -126,16 +126,19 @@ impl BoardState {
         self.prune_ended_seasons();
     }
 
-    /// Keeps the latest `seasons_kept` of each kind. Empty ones push out none with players.
+    /// Keeps the latest `seasons_kept` of each kind. Empty ones push out none with players, and those
+    /// that wait for their seal do not count yet.
     fn prune_ended_seasons(&mut self) {
         let (kept, lists_empty) = (usize::from(self.rules.seasons_kept), self.extension.is_some());
         let is_empty = |season: &SeasonState| lists_empty && season.standings.len() == 0;
+        let rules = self.extra_rules();
         for kind in SeasonKind::ALL {
-            let of_kind = self.ended.iter().filter(|season| season.kind == kind);
+            let counts = |it: &SeasonState| it.kind == kind && seal_time(it, &rules).is_none();
+            let of_kind = self.ended.iter().filter(|season| counts(season));
             let mut later_with_players = of_kind.clone().filter(|it| !is_empty(it)).count();
             let mut later = of_kind.count();
             let goes = |season: &mut SeasonState| {
-                if season.kind != kind {
+                if !counts(season) {
                     return false;
                 }
                 later -= 1;
@@ -201,6 +204,7 @@ impl BoardState {
 
     fn begin_season(&mut self, mut season: SeasonState, index: LogIndex) {
         season.standings.start_history_at(index);
+        self.has_reopened |= season.standings.len() > 0;
         self.open.push(season);
     }
 
@@ -223,7 +227,7 @@ impl BoardState {
     }
 
     /// Moves the open days, weeks and months to the new calendar. One that is ahead of it keeps its
-    /// end.
+    /// end, unless nothing has happened yet: the season before it must not go on.
     pub(super) fn set_extra_rules(&mut self, rules: ExtraRules, by: ApplyContext) {
         let before = std::mem::replace(&mut self.extension.get_or_insert_default().rules, rules);
         if (before.utc_offset_minutes, before.week_start)
@@ -241,7 +245,7 @@ impl BoardState {
                 (season.from, season.until) = (span.from, SeasonEnd::Planned(span.until));
             } else if *season.name < *span.label {
                 self.end_seasons(|season| season.kind == kind, by.now);
-            } else if season.standings.len() == 0 {
+            } else if season.standings.len() == 0 && self.ended.iter().all(|it| it.kind != kind) {
                 self.open.remove(at);
             }
         }
@@ -275,7 +279,9 @@ impl BoardState {
         action: SeasonAction,
         by: ApplyContext,
     ) -> Result<(), Refusal> {
-        let season = self.find_season(name).ok_or(Refusal::UnknownSeason)?;
+        // No alias: it would mean another season when the request is repeated.
+        let season = self.open.iter().chain(&self.ended).find(|season| season.has_name(name));
+        let season = season.ok_or(Refusal::UnknownSeason)?;
         let at = self.ended.iter().position(|it| it.name == season.name);
         let is_named = |season: &SeasonState| season.kind == SeasonKind::Named;
         match (action, at) {

@@ -68,18 +68,20 @@ impl Leaderboard {
                 self.set_board(board, presence, (rules, Some(extra)), (usize::MAX, u64::MAX), by)
             }
             AdminChange::Season { board, season, action } => {
-                let Ok((board, ..)) = self.prepare_board(board, by) else {
+                let Ok((state, names, bans)) = self.prepare_board(board, by) else {
                     return Ok(Outcome::UnknownBoard);
                 };
-                board.record_effects(by, |board| board.change_season(season, action, by))?;
+                state.record_effects(by, |board| board.change_season(season, action, by))?;
+                state.remove_banned(names, bans, by);
                 self.collector.request_collection();
                 Ok(Outcome::BoardChanged)
             }
             AdminChange::Ban { player } => self.ban(player, by),
-            AdminChange::Unban { player } => match self.bans.remove(player) {
-                true => Ok(Outcome::BoardChanged),
-                false => Err(Refusal::UnknownPlayer),
-            },
+            AdminChange::Unban { player } => {
+                self.bans.remove(player).then_some(()).ok_or(Refusal::UnknownPlayer)?;
+                self.last_removal = by.index;
+                Ok(Outcome::BoardChanged)
+            }
         }
     }
 
@@ -95,6 +97,7 @@ impl Leaderboard {
             boards +=
                 u64::from(number.is_some_and(|it| board.remove_from_open_rankings(it, player, by)));
         }
+        self.last_removal = by.index;
         self.collector.on_player_removed();
         Ok(Outcome::PlayerRemoved { boards })
     }

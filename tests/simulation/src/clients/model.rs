@@ -235,7 +235,7 @@ impl Board {
                 unreachable!("it needs the state")
             }
             Action::End(season) | Action::Seal(season) | Action::Reopen(season) => {
-                self.change_season(action, season)?
+                self.change_season(action, season, banned)?
             }
             Action::StartSeason(season) => self.start_season(season)?,
             Action::Correct(season, player, score) => {
@@ -300,13 +300,21 @@ impl Board {
         }
     }
 
-    fn change_season(&mut self, action: &Action, season: Season) -> Result<Answer, &'static str> {
+    fn change_season(
+        &mut self,
+        action: &Action,
+        season: Season,
+        banned: &BTreeSet<Player>,
+    ) -> Result<Answer, &'static str> {
         self.ranking(Some(season))?;
         let is_open = self.open == Some(season);
         match action {
             Action::End(_) => self.open = self.open.filter(|_| !is_open),
             Action::Seal(_) if !is_open => drop(self.sealed.insert(season)),
-            Action::Reopen(_) if !self.sealed.contains(&season) => self.open = Some(season),
+            Action::Reopen(_) if !self.sealed.contains(&season) => {
+                self.open = Some(season);
+                self.ranking(self.open)?.retain(|row| !banned.contains(&row.0));
+            }
             _ => return Err("season_state"),
         }
         Ok(Answer::Done)

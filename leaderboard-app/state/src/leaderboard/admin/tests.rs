@@ -139,7 +139,8 @@ fn sealed_season_refuses_corrections_and_keeps_erased_row() {
     }
     assert_eq!(game.season(SeasonAction::Seal, "w1"), OVER, "it is open");
     game.set(named("w2"), no_extra());
-    assert_eq!(game.season(SeasonAction::Seal, "previous"), Outcome::BoardChanged);
+    assert!(game.season(SeasonAction::Seal, "previous").is_refusal(), "no alias");
+    assert_eq!(game.season(SeasonAction::Seal, "w1"), Outcome::BoardChanged);
     let (seal, season) = (game.board().season("w1").unwrap().seal(), "w1");
     assert_eq!(seal.unwrap().index, LogIndex(game.index));
     let score = submission("new", 99);
@@ -229,6 +230,30 @@ fn empty_seasons_push_out_none_with_players() {
 }
 
 #[test]
+fn season_that_waits_for_its_seal_is_kept() {
+    let extra = ExtraRulesChange { seal_after_seconds: Some(Some(3600)), ..no_extra() };
+    let mut game = Game::new(RulesChange { seasons_kept: Some(1), ..named("a") }, extra);
+    for season in ["b", "c"] {
+        game.submit("ann", 1);
+        game.set(named(season), no_extra());
+    }
+    game.wait(HOUR);
+    assert_eq!(game.seasons(), "c* b! a!");
+}
+
+#[test]
+fn calendar_moved_back_reopens_no_ended_season() {
+    let offset = |minutes| ExtraRulesChange { utc_offset_minutes: Some(minutes), ..no_extra() };
+    let mut game = Game::new(windows(&[Window::Day]), offset(540));
+    game.submit("ann", 1);
+    game.wait(15 * HOUR);
+    for minutes in [0, 540] {
+        game.set(RulesChange::default(), offset(minutes));
+        assert_eq!(game.seasons(), "2026-12-27* 2026-12-26");
+    }
+}
+
+#[test]
 fn board_of_older_commands_forgets_empty_seasons_and_keeps_its_snapshot_version() {
     let mut game = Game { state: Leaderboard::default(), index: 0, now: START };
     for season in ["w1", "w2", "w1"] {
@@ -252,6 +277,8 @@ fn banned_player_leaves_open_rankings_and_is_refused_until_lifted() {
     assert_eq!(banned, Some(Outcome::PlayerRemoved { boards: 1 }));
     assert_eq!((game.board().all_time().len(), game.rows("w2").len()), (1, 1));
     assert_eq!(game.rows("w1"), [(1, Some("cheat"), 9)]);
+    game.season(SeasonAction::Reopen, "w1");
+    assert_eq!(game.rows("w1"), []);
     let score = submission("cheat", 9);
     assert_eq!(game.submit("cheat", 9), super::super::BANNED);
     assert_eq!(
@@ -327,6 +354,9 @@ proptest! {
             }).collect();
             prop_assert!(sealed.iter().all(|it| now.contains(it)), "{sealed:?} became {now:?}");
             sealed = now;
+            for season in game.board().seasons().filter(|season| season.is_open()) {
+                prop_assert!(season.scores().rows_at(0).all(|row| !game.state.bans.contains(row.player)));
+            }
             let scores = game.board().all_time();
             for rank in 0..6 {
                 let before = scores.rows_at(0).filter(|row| row.rank < rank).count();
