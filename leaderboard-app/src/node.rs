@@ -194,6 +194,7 @@ impl Node {
             "https" if !own.contains("://") => format!("https://{own}"),
             _ => own,
         });
+        let http_address = own.as_deref().and_then(|own| own.parse().ok());
         if raft.note.is_empty() {
             raft.note = own.as_deref().map(member_metadata::from_http_address).unwrap_or_default();
         }
@@ -227,6 +228,7 @@ impl Node {
             disk: DiskMonitor::default(),
             memory,
             commands: 1.into(),
+            http_address,
             cluster_id: OnceLock::new(),
             erasure: Erasure::new(raft.clone(), data_dir.clone()),
             summaries: summary::SummaryCache::new(raft.clone()),

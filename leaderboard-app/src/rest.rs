@@ -13,7 +13,7 @@ use http::{HeaderName, HeaderValue, Method, StatusCode};
 use leaderboard_app_http::body::{Request, Response};
 use leaderboard_app_http::connection::framing::FramingError;
 use leaderboard_app_http::headers::{
-    IDEMPOTENCY_REPLAYED, RAFT_CLUSTER, RAFT_LEADER, RAFT_NODE, REQUEST_ID,
+    IDEMPOTENCY_REPLAYED, RAFT_ADDRESS, RAFT_CLUSTER, RAFT_LEADER, RAFT_NODE, REQUEST_ID,
 };
 use leaderboard_app_http::protection::{Guard, Scope, preflight_response};
 use leaderboard_app_http::{request_id, routes};
@@ -136,6 +136,7 @@ impl Rest {
             && let Some(id) = self.api.cluster_id()
         {
             headers.insert(RAFT_CLUSTER, id.clone());
+            headers.extend(self.api.http_address.clone().map(|own| (RAFT_ADDRESS, own)));
         }
         if status == StatusCode::METHOD_NOT_ALLOWED {
             headers.insert(ALLOW, self.routes.allow_header(route));

@@ -7,7 +7,7 @@ use http::header::CONTENT_TYPE;
 use http::{HeaderMap, Method, Response, StatusCode, Version, response};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::Body;
-use leaderboard_app_http::headers::{IDEMPOTENCY_RECORDED, RAFT_NODE};
+use leaderboard_app_http::headers::{IDEMPOTENCY_RECORDED, RAFT_ADDRESS, RAFT_NODE};
 use serde::Deserialize;
 
 use super::cluster::ClusterClaim;
@@ -138,6 +138,7 @@ where
         return AttemptResult::Misdirected(ClusterClaim::from_headers(&head.headers));
     }
     remove_hop_by_hop(&mut head.headers);
+    head.headers.remove(RAFT_ADDRESS);
     head.version = Version::HTTP_11;
     if !may_be_rejection(&head) {
         return AttemptResult::Answered(Response::from_parts(head, body.into()));

@@ -5,7 +5,8 @@
 //! it. Nodes of earlier releases have no id, and accept every request.
 
 use http::{HeaderMap, HeaderValue};
-use leaderboard_app_http::headers::RAFT_CLUSTER;
+use leaderboard_app_http::address::NodeAddress;
+use leaderboard_app_http::headers::{RAFT_ADDRESS, RAFT_CLUSTER};
 
 /// Why a node is not used.
 pub(crate) const FOREIGN: &str = "it belongs to another cluster";
@@ -25,8 +26,8 @@ pub(crate) enum ClusterClaim {
     Pending,
     /// It does not answer, or has no id.
     Nothing,
-    /// The id of its cluster.
-    Id(HeaderValue),
+    /// The id of its cluster, and the address that it advertises.
+    Id(HeaderValue, Option<NodeAddress>),
 }
 
 impl ClusterClaim {
@@ -34,12 +35,19 @@ impl ClusterClaim {
     pub(crate) fn from_headers(headers: &HeaderMap) -> Self {
         // A copy, which does not hold on to the buffer of the connection.
         let id = headers.get(RAFT_CLUSTER).map(|id| HeaderValue::from_bytes(id.as_bytes()));
-        id.and_then(Result::ok).map_or(Self::Nothing, Self::Id)
+        let address = headers.get(RAFT_ADDRESS).and_then(|it| it.to_str().ok()?.parse().ok());
+        id.and_then(Result::ok).map_or(Self::Nothing, |id| Self::Id(id, address))
+    }
+
+    /// Whether the node advertises this address, if it advertises any.
+    pub(crate) fn advertises(&self, address: &NodeAddress) -> Option<bool> {
+        let Self::Id(_, Some(own)) = self else { return None };
+        Some(own == address)
     }
 
     pub(crate) const fn id(&self) -> Option<&HeaderValue> {
         match self {
-            Self::Id(id) => Some(id),
+            Self::Id(id, _) => Some(id),
             Self::Pending | Self::Nothing => None,
         }
     }
@@ -84,7 +92,7 @@ mod tests {
         let claim = |node| match node {
             b'?' => ClusterClaim::Pending,
             b'-' => ClusterClaim::Nothing,
-            id => ClusterClaim::Id(HeaderValue::from_bytes(&[id]).unwrap()),
+            id => ClusterClaim::Id(HeaderValue::from_bytes(&[id]).unwrap(), None),
         };
         let claims: Vec<_> = nodes.bytes().map(claim).collect();
         let shown = |it: ServedCluster| display_id(&it.id) + if it.is_confirmed { "" } else { "?" };

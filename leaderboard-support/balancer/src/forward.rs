@@ -232,7 +232,7 @@ impl Forwarder {
                 attempts.last_refusal = Some(refused);
                 &self.retries.refused
             }
-            AttemptResult::Misdirected(ClusterClaim::Id(id))
+            AttemptResult::Misdirected(ClusterClaim::Id(id, _))
                 if request.names_cluster
                     && !attempts.may_be_applied
                     && self.nodes.cluster_id().as_ref() == Some(&id) =>

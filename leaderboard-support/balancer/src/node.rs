@@ -34,6 +34,8 @@ pub(crate) struct Node {
     /// The node's number in the cluster; 0 until it has answered.
     id: AtomicU64,
     claim: Mutex<ClusterClaim>,
+    /// A node at this address has advertised it, spelled the same.
+    was_advertised: AtomicBool,
     /// The node answers, but knows no leader.
     has_no_leader: AtomicBool,
     /// The node is no longer in use. It may still have requests.
@@ -58,6 +60,7 @@ impl Node {
             address,
             id: AtomicU64::new(id.unwrap_or(0)),
             claim: Mutex::default(),
+            was_advertised: AtomicBool::new(false),
             has_no_leader: AtomicBool::new(false),
             has_left: watch::Sender::new(false),
             mux_slot: MuxSlot::new(connector.clone()),
@@ -88,6 +91,18 @@ impl Node {
     /// The id of the node's cluster, if it has told it.
     pub(crate) fn cluster_id(&self) -> Option<String> {
         self.claim().id().map(cluster::display_id)
+    }
+
+    pub(crate) fn set_claim(&self, claim: ClusterClaim) {
+        self.was_advertised
+            .fetch_or(claim.advertises(&self.address) == Some(true), Ordering::Relaxed);
+        *self.claim() = claim;
+    }
+
+    /// Whether a stale name leads to a machine that has reused the IP address of an earlier node.
+    pub(crate) fn is_misaddressed(&self, claim: &ClusterClaim) -> bool {
+        self.was_advertised.load(Ordering::Relaxed)
+            && claim.advertises(&self.address) == Some(false)
     }
 
     pub(crate) fn claim(&self) -> MutexGuard<'_, ClusterClaim> {

@@ -109,7 +109,7 @@ impl Nodes {
 
     /// Records what a node says about its cluster, and elects the cluster to serve.
     pub(crate) fn observe_claim(&self, node: &Node, claim: ClusterClaim) {
-        *node.claim() = claim;
+        node.set_claim(claim);
         self.update_served_cluster(|node| node.claim().clone());
     }
 
@@ -120,15 +120,21 @@ impl Nodes {
         is_member: impl Fn(&NodeAddress) -> bool,
     ) {
         self.update_served_cluster(|node| match node.claim().clone() {
-            ClusterClaim::Nothing if is_member(node.address()) => ClusterClaim::Id(id.clone()),
+            ClusterClaim::Nothing if is_member(node.address()) => {
+                ClusterClaim::Id(id.clone(), None)
+            }
             claim => claim,
         });
     }
 
     fn update_served_cluster(&self, claim_of: impl Fn(&Node) -> ClusterClaim) {
         let mut served = self.cluster.write().unwrap_or_else(PoisonError::into_inner);
-        let claims: Vec<_> = self.all().iter().map(|node| claim_of(node)).collect();
         let is_first = served.as_ref().is_none_or(|choice| !choice.is_confirmed);
+        let counted = |node: &Arc<Node>| match claim_of(node) {
+            claim if !is_first && node.is_misaddressed(&claim) => ClusterClaim::Nothing,
+            claim => claim,
+        };
+        let claims: Vec<_> = self.all().iter().map(counted).collect();
         let Some(choice) = cluster::choose_cluster(&claims, is_first) else { return };
         let before = served.replace(choice.clone());
         drop(served);

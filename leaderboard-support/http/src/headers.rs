@@ -9,6 +9,7 @@ pub const FORWARDED_PROTO: HeaderName = HeaderName::from_static("x-forwarded-pro
 pub const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
 pub const IDEMPOTENCY_RECORDED: HeaderName = HeaderName::from_static("idempotency-recorded");
 pub const IDEMPOTENCY_REPLAYED: HeaderName = HeaderName::from_static("idempotency-replayed");
+pub const RAFT_ADDRESS: HeaderName = HeaderName::from_static("raft-address");
 pub const RAFT_CLUSTER: HeaderName = HeaderName::from_static("raft-cluster");
 pub const RAFT_INDEX: HeaderName = HeaderName::from_static("raft-index");
 pub const RAFT_LEADER: HeaderName = HeaderName::from_static("raft-leader");
