@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand, ValueEnum};
 use futures_util::future::{BoxFuture, LocalBoxFuture};
-use leaderboard_app_balancer::{BalancerArgs, BalancerError};
+use leaderboard_app_balancer::{BalancerError, BalancerOptions};
 use leaderboard_app_http::build_info::Build;
 pub use leaderboard_app_http::build_info::set_commit;
 use leaderboard_app_http::protection;
@@ -103,14 +103,14 @@ enum Command {
     #[command(after_help = node::NODE_HELP)]
     Node(Box<NodeOptions>),
     /// Distribute requests over the nodes of a cluster
-    Balancer(BalancerArgs),
+    Balancer(BalancerOptions),
     #[command(flatten)]
     Client(ClientCommand),
     /// Inspect the log directory of a stopped node
     Log(LogArgs),
     /// Create certificates for TLS, between nodes and for clients
     Certs(CertsArgs),
-    /// Create API keys
+    /// Create API keys, and sign player tokens
     Key(KeyArgs),
     /// Print a shell completion script
     #[command(after_help = generated::COMPLETIONS_HELP)]
@@ -179,8 +179,8 @@ fn run(args: &[OsString], launcher: Option<PathBuf>) -> ExitCode {
             return ExitCode::from(u8::try_from(error.exit_code()).unwrap_or(BAD_USAGE));
         }
     };
-    if let (Command::Balancer(args), Some(socket)) = (&mut cli.command, launcher) {
-        args.launcher = Some(socket);
+    if let (Command::Balancer(balancer), Some(socket)) = (&mut cli.command, launcher) {
+        balancer.args.launcher = Some(socket);
     }
     if !matches!(cli.command, Command::Log(_)) {
         start_logging(&cli); // `leaderboard log` itself tells what is damaged.
@@ -191,13 +191,13 @@ fn run(args: &[OsString], launcher: Option<PathBuf>) -> ExitCode {
     match &mut cli.command {
         Command::Node(node) => open_files::fit_connection_limit(&mut node.args.connections_max, 1),
         // A client that follows a stream needs a connection to a node too.
-        Command::Balancer(args) => open_files::fit_connection_limit(&mut args.connections_max, 2),
+        Command::Balancer(it) => open_files::fit_connection_limit(&mut it.args.connections_max, 2),
         Command::Client(command) if command.opens_many_files() => open_files::raise_limit(),
         _ => {}
     }
     let runtime = match &cli.command {
         Command::Node(node) => node.args.threads.build_runtime(),
-        Command::Balancer(args) => args.threads.build_runtime(),
+        Command::Balancer(balancer) => balancer.args.threads.build_runtime(),
         // A command blocks on files and the terminal, and its connections must go on meanwhile.
         _ => tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build(),
     };
@@ -284,7 +284,7 @@ fn run_async<'a>(
                 .map_err(|error| node_failure(&error))
         }),
         Command::Balancer(args) => Box::pin(async {
-            leaderboard_app_balancer::run(args.clone(), shutdown)
+            leaderboard_app_balancer::run_with(args.clone(), shutdown)
                 .await
                 .map_err(|error| balancer_failure(&error))
         }),

@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use leaderboard_app_http::connection::framing::NODE_HEAD_BYTES_MAX;
 use leaderboard_app_http::protection::{Guard, Protection, ProtectionError};
 use leaderboard_app_http::server::Limits;
 use leaderboard_app_http::{recorder, server};
@@ -62,9 +63,6 @@ pub struct NodeSettings {
     /// How long requests under way may take when the node stops; 5 s unless set.
     pub drain_timeout: Duration,
 }
-
-/// The largest head of a request, in bytes.
-const HEAD_BYTES_MAX: usize = 16 << 10;
 
 /// How long a leader that stops waits for another node to take over.
 const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(2);
@@ -177,7 +175,7 @@ impl Node {
         let limits = Limits {
             connections_max,
             head_timeout,
-            head_bytes_max: HEAD_BYTES_MAX,
+            head_bytes_max: NODE_HEAD_BYTES_MAX,
             drain_timeout: settings.drain_timeout,
         };
         recorder::init_recorder();
@@ -317,7 +315,13 @@ async fn transfer_leadership(raft: &RaftHandle<Leaderboard>) {
 /// As [`Node::start`] and [`Node::run_until`], and if the options contradict each other.
 pub async fn run(args: NodeArgs, shutdown: impl Future<Output = ()>) -> Result<(), NodeError> {
     run_with(
-        NodeOptions { args, memory_max: None, segment_bytes: None, snapshot_after_bytes_max: None },
+        NodeOptions {
+            args,
+            players: Default::default(),
+            memory_max: None,
+            segment_bytes: None,
+            snapshot_after_bytes_max: None,
+        },
         shutdown,
     )
     .await

@@ -15,7 +15,7 @@ use leaderboard_app_http::connection::framing::FramingError;
 use leaderboard_app_http::headers::{
     IDEMPOTENCY_REPLAYED, RAFT_ADDRESS, RAFT_CLUSTER, RAFT_LEADER, RAFT_NODE, REQUEST_ID,
 };
-use leaderboard_app_http::protection::{Guard, Scope, preflight_response};
+use leaderboard_app_http::protection::{Guard, Requirement, Scope, preflight_response};
 use leaderboard_app_http::{request_id, routes};
 use tokio::time::Instant;
 use tracing::{Instrument as _, debug, debug_span};
@@ -85,7 +85,7 @@ impl Rest {
         request: &http::Request<B>,
         peer: IpAddr,
     ) -> Option<Response> {
-        let admitted = self.guard.admit(peer, request.headers(), MUX_SCOPE);
+        let admitted = self.guard.admit(peer, request.headers(), Requirement::api_key(MUX_SCOPE));
         let denied = Problem::denied(admitted.err()?);
         Some(denied.render(self.api.raft.leader()))
     }
@@ -105,15 +105,20 @@ impl Rest {
         let name = id.to_str().unwrap_or_default();
         let span = debug_span!("request", %method, route = route.pattern, path, id = name);
         let visit = self.guard.cors_context(&request);
-        let (key, scope) = (request.headers().get(AUTHORIZATION).cloned(), route.scope(method));
+        let required = route.requirement(method, path);
+        let (key, scope) = (request.headers().get(AUTHORIZATION).cloned(), required.scope);
         // Before the API key, which another cluster would not know.
         let admitted = cluster_check::check(&self.api, &request, route).and_then(|()| {
             if route.is_probe(method) {
-                return Ok(());
+                return Ok(None);
             }
-            self.guard.admit(peer, request.headers(), scope).map_err(Problem::denied)
+            self.guard.admit(peer, request.headers(), required).map_err(Problem::denied)
         });
-        let admitted = admitted.and_then(|()| self.check_origin(&request, scope));
+        let token = admitted.as_ref().ok().cloned().flatten();
+        if let Some(token) = &token {
+            request.extensions_mut().insert(Arc::clone(token));
+        }
+        let admitted = admitted.and_then(|_| self.check_origin(&request, scope));
         let response = match admitted {
             _ if visit.is_preflight() => Ok(preflight_response()),
             Ok(()) => {
@@ -123,8 +128,8 @@ impl Rest {
         };
         let leader = self.api.raft.leader();
         let mut response = response.unwrap_or_else(|problem| problem.render(leader));
-        if self.guard.has_keys() && events::is_event_stream(&response) {
-            response = events::end_stream_on(response, self.guard.wait_revoked(key, scope));
+        if (self.guard.has_keys() || token.is_some()) && events::is_event_stream(&response) {
+            response = events::end_stream_on(response, self.guard.wait_revoked(token, key, scope));
         }
         let status = response.status();
         let headers = response.headers_mut();
@@ -167,7 +172,7 @@ impl Rest {
 
 /// The scope that a key needs to open a multiplexed connection. Each request on it needs its own
 /// key too.
-const MUX_SCOPE: Option<Scope> = Some(Scope::Read);
+const MUX_SCOPE: Scope = Scope::Read;
 
 fn replay_counter() -> Counter {
     ::metrics::counter!("idempotent_replays_total")

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use leaderboard_app_http::byte_size::parse_bytes;
 use leaderboard_app_http::duration::parse_duration;
-use leaderboard_app_http::protection::ProtectionArgs;
+use leaderboard_app_http::protection::{PlayerArgs, ProtectionArgs};
 use leaderboard_app_http::threads::Threads;
 use leaderboard_app_tools::peers::{
     HOST_PORT, member_map, parse_member, parse_node_id, parse_peer_address,
@@ -230,6 +230,8 @@ pub struct NodeArgs {
 pub(crate) struct NodeOptions {
     #[command(flatten)]
     pub(crate) args: NodeArgs,
+    #[command(flatten)]
+    pub(crate) players: PlayerArgs,
     /// Memory that this node may use (bytes, KiB, MiB, GiB). Near the smallest limit of all members, writes
     /// that add players or boards are refused [default: the limit of the cgroup, the process or the machine]
     #[arg(long, env = "LEADERBOARD_MEMORY_MAX", value_name = "SIZE", value_parser = parse_size)]
@@ -245,6 +247,7 @@ pub(crate) struct NodeOptions {
 impl NodeOptions {
     pub(super) async fn into_settings(self) -> Result<NodeSettings, NodeError> {
         let mut settings = self.args.into_settings().await?;
+        self.players.apply_to(&mut settings.protection).map_err(NodeError::Usage)?;
         settings.protection.memory_max = self.memory_max;
         let raft = &mut settings.raft;
         raft.segment_bytes = self.segment_bytes.unwrap_or(raft.segment_bytes);

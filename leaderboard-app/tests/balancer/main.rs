@@ -1,5 +1,5 @@
 //! The balancer in front of fake nodes that are dead, broken, slow or refusing, and with malicious
-//! clients. Only `lagging`, `boards`, `clusters` and `members` use real nodes.
+//! clients. Only `lagging`, `boards`, `clusters`, `members` and `tokens` use real nodes.
 
 #![allow(clippy::unwrap_used, reason = "in a test, a failed unwrap is a failed expectation")]
 
@@ -32,4 +32,5 @@ mod streams;
 mod tls;
 #[path = "../common/tls_client.rs"]
 mod tls_client;
+mod tokens;
 mod worlds;

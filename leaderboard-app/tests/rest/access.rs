@@ -240,6 +240,7 @@ async fn allowed_cors_origin_can_submit_but_not_administer() {
     assert!(answer.header("access-control-allow-methods").unwrap().contains("POST"));
     let accepted = answer.header("access-control-allow-headers").unwrap();
     assert!(accepted.contains("Authorization") && accepted.contains("Idempotency-Key"));
+    assert!(accepted.contains("If-Match"));
     assert!(answer.header("access-control-allow-credentials").is_none());
 
     let key = ("authorization", "Bearer play");

@@ -7,7 +7,7 @@ use std::time::Duration;
 use http::HeaderValue;
 use leaderboard_app_http::address::NodeAddress;
 use leaderboard_app_http::duration::parse_duration;
-use leaderboard_app_http::protection::{Protection, ProtectionArgs, bearer_header};
+use leaderboard_app_http::protection::{PlayerArgs, Protection, ProtectionArgs, bearer_header};
 use leaderboard_app_http::threads::Threads;
 
 use super::BalancerError;
@@ -125,6 +125,19 @@ pub struct BalancerArgs {
     /// See [`BalancerConfig::launcher`].
     #[arg(long, value_name = "SOCKET", hide = true)]
     pub launcher: Option<PathBuf>,
+}
+
+/// All options of `leaderboard balancer`. New ones go here, because programs construct
+/// [`BalancerArgs`].
+#[derive(Clone, Debug, clap::Args)]
+#[non_exhaustive]
+pub struct BalancerOptions {
+    /// The options that programs can construct
+    #[command(flatten)]
+    pub args: BalancerArgs,
+    /// Player tokens and public rankings
+    #[command(flatten)]
+    pub players: PlayerArgs,
 }
 
 /// Which node gets a write first. Any node accepts it: followers forward it to the leader.

@@ -32,7 +32,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::header::AUTHORIZATION;
 use http::{HeaderValue, Request, Response, StatusCode};
 use http_body_util::Full;
 use leaderboard_app_http::headers::{IDEMPOTENCY_KEY, RAFT_CLUSTER, REQUEST_TIMEOUT};
@@ -410,7 +409,7 @@ async fn send_multiplexed(
     if alone || request.body.len() > SHARED_BODY_BYTES_MAX || request.wants_stream() {
         return Err(MuxError::UseSeparate);
     }
-    let mux = node.mux(request.headers.get(AUTHORIZATION)).ok_or(MuxError::UseSeparate)?;
+    let mux = node.mux(request.mux_key()).ok_or(MuxError::UseSeparate)?;
     let ClientRequest { method, target, headers, .. } = request;
     let instead = timeout_header(request, limit).map(|value| (REQUEST_TIMEOUT, value));
     mux.request(&RequestHead { method, target, headers, instead }, &request.body).await

@@ -58,9 +58,11 @@ mod status;
 use std::future::Future;
 use std::net::SocketAddr;
 
-pub use config::{BalancerArgs, BalancerConfig, WritesTo};
+pub use config::{BalancerArgs, BalancerConfig, BalancerOptions, WritesTo};
 pub use leaderboard_app_http::address::{NodeAddress, NodeAddressError};
-use leaderboard_app_http::protection::{Authorities, Guard, HOW_TO_NAME_ONE, ProtectionError};
+use leaderboard_app_http::protection::{
+    Authorities, Guard, HOW_TO_NAME_ONE, PlayerArgs, ProtectionError,
+};
 use leaderboard_app_http::recorder;
 use raft_env::net::Listener;
 use tracing::info;
@@ -129,7 +131,20 @@ pub async fn run(
     args: BalancerArgs,
     shutdown: impl Future<Output = ()> + Send,
 ) -> Result<(), BalancerError> {
-    let (_, serving) = Balancer::bind(args.try_into()?).await?.serve(shutdown);
+    run_with(BalancerOptions { args, players: PlayerArgs::default() }, shutdown).await
+}
+
+/// Like [`run`], with all options of the command.
+///
+/// # Errors
+/// As for [`run`].
+pub async fn run_with(
+    options: BalancerOptions,
+    shutdown: impl Future<Output = ()> + Send,
+) -> Result<(), BalancerError> {
+    let mut config = BalancerConfig::try_from(options.args)?;
+    options.players.apply_to(&mut config.protection).map_err(BalancerError::Usage)?;
+    let (_, serving) = Balancer::bind(config).await?.serve(shutdown);
     serving.await;
     Ok(())
 }

@@ -1,5 +1,6 @@
 //! The multiplexed connection to a node, opened when it is first needed and again when it broke.
 
+use std::io::ErrorKind;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -17,7 +18,7 @@ const OPEN_TIMEOUT: Duration = Duration::from_secs(1);
 const PAUSE: Duration = Duration::from_millis(250);
 
 /// The pause before trying again with a node that does not support multiplexing: it may be
-/// upgraded.
+/// upgraded. The same before trying again without a key.
 const PAUSE_WITHOUT_MUX: Duration = Duration::from_secs(30);
 
 /// Holds the multiplexed connection to one node. While there is none, requests use separate
@@ -30,7 +31,13 @@ pub(crate) struct MuxSlot {
 
 #[derive(Debug)]
 enum MuxState {
-    Closed { until: Option<Instant> },
+    Closed {
+        until: Option<Instant>,
+    },
+    /// The node has refused a connection without a key. One with a key need not wait.
+    NeedsKey {
+        until: Instant,
+    },
     Opening,
     Open(Arc<MuxClient>),
 }
@@ -54,7 +61,10 @@ impl MuxSlot {
             MuxState::Closed { until } if until.is_some_and(|until| Instant::now() < until) => {
                 return None;
             }
-            MuxState::Open(_) | MuxState::Closed { .. } => {}
+            MuxState::NeedsKey { until } if key.is_none() && Instant::now() < *until => {
+                return None;
+            }
+            MuxState::Open(_) | MuxState::Closed { .. } | MuxState::NeedsKey { .. } => {}
         }
         *state = MuxState::Opening;
         drop(state);
@@ -79,6 +89,7 @@ async fn open_mux(
     address: NodeAddress,
     key: Option<HeaderValue>,
 ) {
+    let has_key = key.is_some();
     let opened = timeout(OPEN_TIMEOUT, MuxClient::open(&connector, &address, key)).await;
     let next = match opened {
         Ok(Ok(Some(mux))) => {
@@ -86,6 +97,9 @@ async fn open_mux(
             MuxState::Open(Arc::new(mux))
         }
         Ok(Ok(None)) => MuxState::Closed { until: Some(Instant::now() + PAUSE_WITHOUT_MUX) },
+        Ok(Err(error)) if !has_key && error.kind() == ErrorKind::PermissionDenied => {
+            MuxState::NeedsKey { until: Instant::now() + PAUSE_WITHOUT_MUX }
+        }
         Ok(Err(_)) | Err(_) => MuxState::Closed { until: Some(Instant::now() + PAUSE) },
     };
     *lock(&state) = next;

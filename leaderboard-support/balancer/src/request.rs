@@ -7,18 +7,21 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use http::header::{
-    ACCEPT, CONNECTION, CONTENT_LENGTH, EXPECT, HOST, HeaderMap, HeaderName, HeaderValue,
+    ACCEPT, AUTHORIZATION, CONNECTION, CONTENT_LENGTH, EXPECT, HOST, HeaderMap, HeaderName,
+    HeaderValue,
 };
 use http::uri::PathAndQuery;
 use http::{Method, Request, Version, request};
 use http_body_util::BodyExt;
 use hyper::body::Body;
+use leaderboard_app_http::connection::framing::{HEADERS_MAX, NODE_HEAD_BYTES_MAX};
 use leaderboard_app_http::duration::parse_request_timeout;
 use leaderboard_app_http::headers::{
     CONSISTENCY, IDEMPOTENCY_KEY, RAFT_CLUSTER, REQUEST_TIMEOUT, UNCONFIRMED_SUFFIX,
     UNKNOWN_CLUSTER,
 };
 use leaderboard_app_http::keyed_hash::KeyedHash;
+use leaderboard_app_http::protection::is_player_token;
 use leaderboard_app_http::routes;
 use leaderboard_app_http::routes::Kind;
 use tokio::time::{Instant, timeout_at};
@@ -30,6 +33,11 @@ use super::problem::{Code, Problem};
 use super::session::Session;
 
 const ALLOWED_METHODS: &str = "GET, HEAD, POST, PUT, PATCH, DELETE, OPTIONS";
+
+/// Room for the headers that are set later: `Host`, `Content-Length`, `Request-Timeout`,
+/// `Raft-Cluster` and `Player-Token-Required`. The bytes include the method and the version.
+const LATER_HEADERS: usize = 5;
+const LATER_HEAD_BYTES: usize = 512;
 
 /// A client's request, ready to be sent to any node any number of times.
 #[derive(Debug)]
@@ -50,6 +58,7 @@ pub(crate) struct ClientRequest {
     pub(crate) announces_timeout: bool,
     /// The client has named a cluster. It may be a balancer that takes this one for its node.
     pub(crate) names_cluster: bool,
+    nodes_key: Option<HeaderValue>,
     _lease: BodyLease,
 }
 
@@ -90,6 +99,13 @@ impl ClientRequest {
     /// Whether it was last aimed at a cluster that may be a stranger.
     pub(crate) fn is_cluster_unconfirmed(&self) -> bool {
         self.headers.get(RAFT_CLUSTER).is_some_and(|it| it.as_bytes().ends_with(UNCONFIRMED_SUFFIX))
+    }
+
+    /// The API key that may open a multiplexed connection: the client's, or else the balancer's.
+    /// Players cannot open one, because a few such connections could use up a node's budget for all.
+    pub(crate) fn mux_key(&self) -> Option<&HeaderValue> {
+        let own = self.headers.get(AUTHORIZATION).filter(|key| !is_player_token(key));
+        own.or(self.nodes_key.as_ref())
     }
 
     /// The time until the deadline.
@@ -173,6 +189,7 @@ where
     {
         session.set_min_index(&mut headers);
     }
+    check_head_fits_node(&target, &headers)?;
     Ok(ClientRequest {
         method: parts.method,
         kind,
@@ -184,8 +201,23 @@ where
         given_key,
         session,
         announces_timeout: asked != TimeoutHeader::Invalid,
+        nodes_key: config.nodes_key.clone(),
         _lease: lease,
     })
+}
+
+/// Rejects a head that has outgrown the limits of a node, so that the answer does not depend on
+/// whether a multiplexed connection, which has higher ones, carries it.
+fn check_head_fits_node(target: &PathAndQuery, headers: &HeaderMap) -> Result<(), Problem> {
+    let lines = headers.iter().map(|(name, value)| name.as_str().len() + value.len() + 4);
+    let bytes = target.as_str().len() + lines.sum::<usize>();
+    if headers.len() + LATER_HEADERS > HEADERS_MAX || bytes + LATER_HEAD_BYTES > NODE_HEAD_BYTES_MAX
+    {
+        let detail = "with the headers that the balancer adds, the request would have more than \
+            100 headers or 16 KiB of them; send fewer or shorter ones";
+        return Err(Problem::new(Code::HeadTooLarge, detail));
+    }
+    Ok(())
 }
 
 /// Rejects requests that the parser accepts but a gateway must not forward, because they have no

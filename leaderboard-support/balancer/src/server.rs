@@ -11,8 +11,8 @@ use hyper::body::Incoming;
 use leaderboard_app_http::connection::exchange::TrackedBody;
 use leaderboard_app_http::connection::framing::FramingError;
 use leaderboard_app_http::connector::Connector;
-use leaderboard_app_http::headers::REQUEST_ID;
-use leaderboard_app_http::protection::{Authorities, Guard, preflight_response};
+use leaderboard_app_http::headers::{PLAYER_TOKEN_REQUIRED, REQUEST_ID};
+use leaderboard_app_http::protection::{Authorities, Guard, Requirement, preflight_response};
 use leaderboard_app_http::routes::BalancerPath;
 use leaderboard_app_http::server::{Handler, Limits};
 use leaderboard_app_http::{request_id, routes, server};
@@ -170,31 +170,25 @@ async fn handle_request(
     }
     let own = BalancerPath::find(path);
     // Nodes check access too, but those that listen only on this machine may have no keys.
-    let (scope, is_probe) = match own {
-        Some(own) => (Some(own.scope(request.method())), false),
+    let (required, is_probe) = match own {
+        Some(own) => (Requirement::api_key(own.scope(request.method())), false),
         None => {
             let route = routes::find(path);
-            (route.scope(request.method()), route.is_probe(request.method()))
+            (route.requirement(request.method(), path), route.is_probe(request.method()))
         }
     };
-    if !is_probe && let Err(denied) = shared.guard.admit(origin.peer.ip(), request.headers(), scope)
-    {
-        return problem::denied_response(denied).map(ReplyBody::from);
-    }
+    let admit = || shared.guard.admit(origin.peer.ip(), request.headers(), required);
+    let (token, scope) = match if is_probe { Ok(None) } else { admit() } {
+        Ok(token) => (token, required.scope),
+        Err(denied) => return problem::denied_response(denied).map(ReplyBody::from),
+    };
     // Rare futures are boxed, because each request would have to move their bytes.
     if let Some(socket) = &shared.config.launcher
         && let Some(BalancerPath::Launcher(order)) = own
     {
         let is_open = !shared.guard.has_keys();
-        return Box::pin(launcher::forward_command(
-            socket,
-            order,
-            &request,
-            origin.peer.ip(),
-            is_open,
-        ))
-        .await
-        .map(ReplyBody::from);
+        let answer = launcher::forward_command(socket, order, &request, origin.peer.ip(), is_open);
+        return Box::pin(answer).await.map(ReplyBody::from);
     }
     if let Some(own) = own {
         let answer = shared.status.handle(own, &request, &shared.forwarder);
@@ -205,6 +199,9 @@ async fn handle_request(
     let key = request.headers().get(AUTHORIZATION).cloned();
     match request::admit(request, origin, &shared.config, &shared.bodies, &shared.keys).await {
         Ok(mut request) => {
+            if token.is_some() {
+                request.headers.insert(PLAYER_TOKEN_REQUIRED, HeaderValue::from_static("true"));
+            }
             let answer = shared.forwarder.forward(&mut request).await;
             let kind = answer.headers().get(CONTENT_TYPE).map(HeaderValue::as_bytes);
             if kind.is_none_or(|kind| !kind.starts_with(b"text/event-stream")) {
@@ -213,7 +210,7 @@ async fn handle_request(
             // Event streams end at shutdown, and when their key is revoked. Clients then reconnect,
             // maybe to another balancer.
             let mut stopping = shared.stopping.clone();
-            let taken_back = shared.guard.wait_revoked(key, scope);
+            let taken_back = shared.guard.wait_revoked(token, key, scope);
             let end = async move {
                 tokio::select! {
                     _ = stopping.wait_for(|stopping| *stopping) => {}

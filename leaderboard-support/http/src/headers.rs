@@ -41,3 +41,6 @@ pub(crate) static USUAL: [HeaderName; 12] = [
     REQUEST_ID,
     REQUEST_TIMEOUT,
 ];
+
+/// From the balancer: it has admitted this request for a player token, so the node must check that too.
+pub const PLAYER_TOKEN_REQUIRED: HeaderName = HeaderName::from_static("player-token-required");

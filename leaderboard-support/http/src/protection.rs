@@ -1,4 +1,5 @@
-//! Protection of nodes and the balancer: API keys and their scopes (`keys`), rate limits per client
+//! Protection of nodes and the balancer: API keys and their scopes (`keys`), player tokens (`tokens`,
+//! `permissions`), rate limits per client
 //! (`rate`, and `proxies` to identify the client), connection limits (`client_limit`), sites whose pages
 //! may send requests (`cors`, and `csrf` for operators' requests), and encryption (`tls`).
 //!
@@ -11,8 +12,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use http::header::{AUTHORIZATION, RETRY_AFTER, WWW_AUTHENTICATE};
-use http::{HeaderMap, HeaderName, HeaderValue, Request};
+use http::header::AUTHORIZATION;
+use http::{HeaderMap, HeaderValue, Request};
 use raft_env::net;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -22,13 +23,16 @@ mod authorities;
 mod client_limit;
 mod cors;
 mod csrf;
+mod denial;
 mod keys;
 mod new_key;
+mod permissions;
 mod proxies;
 mod rate;
 mod tls;
+mod tokens;
 
-pub use args::ProtectionArgs;
+pub use args::{PlayerArgs, ProtectionArgs};
 pub use authorities::{Authorities, HOW_TO_NAME_ONE};
 use client_limit::ClientLimit;
 pub(crate) use client_limit::ClientPermit;
@@ -36,18 +40,22 @@ use cors::Cors;
 pub(crate) use cors::CorsContext;
 pub use cors::{Origin, OriginError, preflight_response};
 pub use csrf::check_origin;
+pub use denial::Denial;
 pub(crate) use followed_files::FileError;
 use followed_files::{Followed, News};
-use keys::KeyRing;
+use keys::{Key, KeyRing};
 pub use keys::{Scope, bearer_header};
 pub use new_key::{KeyArgs, run as run_key_command};
+pub use permissions::Requirement;
 pub use proxies::{Network, NetworkError, Proxies};
 use rate::{ClientId, RateLimiter};
 pub use rate::{RateLimit, RateLimitError};
 pub use tls::{CertificateFiles, read_validity};
 use tls::{Stream, Tls};
+pub use tokens::PlayerToken;
+use tokens::{SigningKeys, is_jwt};
 
-use crate::problem::Code;
+use crate::headers::PLAYER_TOKEN_REQUIRED;
 
 /// How a node or a balancer is protected; by default only by listening at a loopback address.
 #[derive(Clone, Debug, Default)]
@@ -58,6 +66,14 @@ pub struct Protection {
     /// Maximum request rate of one client: one key, or one address without a key. No limit unless
     /// set.
     pub rate_limit: Option<RateLimit>,
+    /// The file with the keys that sign player tokens, which is read again when it changes. No
+    /// token is accepted unless set.
+    pub token_keys: Option<PathBuf>,
+    /// Maximum request rate of one player with a token, instead of `rate_limit`; 10 a second if
+    /// `None`.
+    pub token_rate_limit: Option<RateLimit>,
+    /// Whether reading rankings needs neither an API key nor a token.
+    pub public_rankings: bool,
     /// Maximum number of connections per address, except for trusted proxies. No limit unless set.
     pub connections_per_client: Option<u32>,
     /// Proxies that may report the client's address and protocol. None unless set.
@@ -104,6 +120,9 @@ pub enum ProtectionError {
 pub struct Guard {
     keys: Option<Arc<Followed<KeyRing>>>,
     limiter: Option<RateLimiter>,
+    /// The keys that sign player tokens, and the rate limit of players.
+    tokens: Option<(Arc<Followed<SigningKeys>>, RateLimiter)>,
+    public_rankings: bool,
     client_limit: Option<Arc<ClientLimit>>,
     proxies: Proxies,
     cors: Option<Cors>,
@@ -112,17 +131,10 @@ pub struct Guard {
     _watchers: JoinSet<()>,
 }
 
-/// Why a request is refused.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Denial {
-    /// The request has no key.
-    NoKey,
-    /// The key is not valid, or no longer.
-    UnknownKey,
-    /// The key does not have this scope.
-    NeedsScope(Scope),
-    /// The client has sent too many requests, and may send the next one after this many seconds.
-    RateLimited(u32),
+/// The client that a request's credentials prove.
+enum Principal<'a> {
+    Key(&'a Key),
+    Player(Arc<PlayerToken>),
 }
 
 impl Guard {
@@ -146,6 +158,17 @@ impl Guard {
                 Some(keys)
             }
         };
+        let mut tokens = None;
+        if let Some(file) = &protection.token_keys {
+            let signing = Arc::new(Followed::open(vec![file.clone()], SigningKeys::from_files)?);
+            watchers.spawn(Arc::clone(&signing).follow(reload_logger("token keys")));
+            let limit = protection.token_rate_limit.unwrap_or(RateLimit::PER_PLAYER);
+            tokens = Some((signing, RateLimiter::new(limit)));
+            if keys.is_none() {
+                tracing::warn!(target: "leaderboard_app::protection", %listen, "--token-keys \
+                    without --api-keys: a player who sends no token can do everything here");
+            }
+        }
         let tls = protection.tls.as_ref().map(Tls::open).transpose()?;
         if let Some(tls) = &tls {
             watchers.spawn(tls.files().follow(reload_logger("certificate and key for clients")));
@@ -155,7 +178,18 @@ impl Guard {
         let client_limit = protection.connections_per_client.map(ClientLimit::new);
         let proxies = Proxies::new(protection.trusted_proxies.clone());
         let cors = Cors::new(&protection.cors_origins);
-        Ok(Self { keys, limiter, client_limit, proxies, cors, tls, _watchers: watchers })
+        let public_rankings = protection.public_rankings;
+        Ok(Self {
+            keys,
+            limiter,
+            tokens,
+            public_rankings,
+            client_limit,
+            proxies,
+            cors,
+            tls,
+            _watchers: watchers,
+        })
     }
 
     /// Whether clients need a key to operate the cluster.
@@ -165,7 +199,7 @@ impl Guard {
 
     /// Whether everybody may send any number of requests.
     pub fn is_unrestricted(&self) -> bool {
-        self.keys.is_none() && self.limiter.is_none()
+        self.keys.is_none() && self.limiter.is_none() && self.tokens.is_none()
     }
 
     /// The trusted proxies.
@@ -202,46 +236,88 @@ impl Guard {
         self.cors.as_ref().map_or_else(without, |cors| cors.context_for(request))
     }
 
-    /// Checks whether a request from `peer` is allowed that needs a key of this scope, if any. Call
-    /// this once for each request, because it counts for the rate limit.
+    /// Checks whether a request from `peer` is allowed, and returns its player token, if it has one.
+    /// Call this once for each request, because it counts for the rate limit.
     pub fn admit(
         &self,
         peer: IpAddr,
         headers: &HeaderMap,
-        scope: Option<Scope>,
-    ) -> Result<(), Denial> {
+        required: Requirement<'_>,
+    ) -> Result<Option<Arc<PlayerToken>>, Denial> {
+        // Only nodes read the players in a body. One that ignored the token would let it submit for all.
+        if self.tokens.is_none() && headers.contains_key(PLAYER_TOKEN_REQUIRED) {
+            return Err(Denial::InvalidToken("cannot be checked: the node needs --token-keys too"));
+        }
         if self.is_unrestricted() {
-            return Ok(());
+            return Ok(None);
         }
         let ring = self.keys.as_ref().map(|keys| keys.current());
-        let key = match &ring {
-            None => None,
-            Some(ring) => {
-                let find = |secret| ring.find(secret).ok_or(Denial::UnknownKey);
-                Some(extract_api_key(headers).and_then(find))
-            }
-        };
+        let principal = self.authenticate(ring.as_deref(), headers);
         // The rate limit comes first, to count clients that try one key after the other.
-        if let Some(limiter) = &self.limiter {
-            let who = match &key {
-                Some(Ok(key)) => Some(ClientId::Key(&key.name)),
-                _ => self.proxies.client_ip(peer, headers).map(ClientId::from_ip),
-            };
-            who.map_or(Ok(()), |who| limiter.try_acquire(who)).map_err(Denial::rate_limited)?;
+        self.count_request(principal.as_ref().ok(), peer, headers).map_err(Denial::rate_limited)?;
+        let Some(scope) = required.scope else { return Ok(None) };
+        let is_public = self.public_rankings && required.reads_rankings;
+        match principal {
+            Ok(Principal::Key(key)) if key.scope < scope => Err(Denial::NeedsScope(scope)),
+            Ok(Principal::Key(_)) => Ok(None),
+            Ok(Principal::Player(token)) if is_public => Ok(Some(token)),
+            Ok(Principal::Player(token)) => token.authorize_route(required).map(|()| Some(token)),
+            Err(Denial::NoKey) if is_public => Ok(None),
+            Err(Denial::NoKey | Denial::UnknownKey) if ring.is_none() => Ok(None),
+            Err(denial) => Err(denial),
         }
-        let (Some(key), Some(scope)) = (key, scope) else { return Ok(()) };
-        if key?.scope < scope { Err(Denial::NeedsScope(scope)) } else { Ok(()) }
     }
 
-    /// Resolves when the key of a response in progress, such as a stream, is revoked or loses
-    /// `scope`. Never resolves if no key is needed.
+    fn authenticate<'a>(
+        &self,
+        ring: Option<&'a KeyRing>,
+        headers: &HeaderMap,
+    ) -> Result<Principal<'a>, Denial> {
+        let secret = extract_api_key(headers)?;
+        match (ring.and_then(|ring| ring.find(secret)), &self.tokens) {
+            (Some(key), _) => Ok(Principal::Key(key)),
+            (None, Some((keys, _))) if is_jwt(secret) => {
+                let token = keys.current().verify(secret).map_err(Denial::InvalidToken)?;
+                Ok(Principal::Player(Arc::new(token)))
+            }
+            (None, _) => Err(Denial::UnknownKey),
+        }
+    }
+
+    /// Counts a request for its player, its API key, or else its address.
+    fn count_request(
+        &self,
+        principal: Option<&Principal<'_>>,
+        peer: IpAddr,
+        headers: &HeaderMap,
+    ) -> Result<(), Duration> {
+        if let (Some(Principal::Player(token)), Some((_, limiter))) = (principal, &self.tokens) {
+            return limiter.try_acquire(ClientId::Player(token.player()));
+        }
+        let Some(limiter) = &self.limiter else { return Ok(()) };
+        let client = match principal {
+            Some(Principal::Key(key)) => Some(ClientId::Key(&key.name)),
+            _ => self.proxies.client_ip(peer, headers).map(ClientId::from_ip),
+        };
+        client.map_or(Ok(()), |client| limiter.try_acquire(client))
+    }
+
+    /// Resolves when the credentials of a response in progress, such as a stream, are no longer
+    /// valid: the `token` that [`Self::admit`] has returned, or else the API key with its `scope`.
+    /// Never resolves if none were needed.
     pub fn wait_revoked(
         &self,
+        token: Option<Arc<PlayerToken>>,
         authorization: Option<HeaderValue>,
         scope: Option<Scope>,
     ) -> impl Future<Output = ()> + Send + 'static {
         let rings = self.keys.as_ref().map(|keys| keys.subscribe());
+        let rings = rings.filter(|_| authorization.is_some());
+        let signing = self.tokens.as_ref().map(|(keys, _)| Arc::clone(keys));
         async move {
+            if let (Some(token), Some(signing)) = (token, signing) {
+                return token.wait_invalid(&signing).await;
+            }
             let (Some(mut rings), Some(scope)) = (rings, scope) else {
                 return std::future::pending().await;
             };
@@ -283,60 +359,14 @@ fn extract_api_key(headers: &HeaderMap) -> Result<&[u8], Denial> {
     secret.ok_or(Denial::UnknownKey)
 }
 
+/// Whether this header `Authorization` has the form of a player token.
+pub fn is_player_token(authorization: &HeaderValue) -> bool {
+    parse_bearer(authorization).is_some_and(is_jwt)
+}
+
 fn parse_bearer(authorization: &HeaderValue) -> Option<&[u8]> {
     let (scheme, secret) = authorization.as_bytes().split_at_checked(7)?;
     scheme.eq_ignore_ascii_case(b"bearer ").then(|| secret.trim_ascii())
-}
-
-impl Denial {
-    fn rate_limited(wait: Duration) -> Self {
-        let seconds = wait.as_secs() + u64::from(wait.subsec_nanos() > 0);
-        Self::RateLimited(u32::try_from(seconds).unwrap_or(u32::MAX))
-    }
-
-    pub const fn code(self) -> Code {
-        match self {
-            Self::NoKey | Self::UnknownKey => Code::KeyRequired,
-            Self::NeedsScope(_) => Code::ScopeRequired,
-            Self::RateLimited(_) => Code::TooManyRequests,
-        }
-    }
-
-    /// The header for programs: how to authenticate (RFC 6750 §3), or when to try again.
-    pub fn header(self) -> (HeaderName, HeaderValue) {
-        let challenge = match self {
-            Self::RateLimited(seconds) => return (RETRY_AFTER, seconds.into()),
-            Self::NoKey => r#"Bearer realm="leaderboard""#,
-            Self::UnknownKey => r#"Bearer realm="leaderboard", error="invalid_token""#,
-            Self::NeedsScope(Scope::Read) => {
-                r#"Bearer realm="leaderboard", error="insufficient_scope", scope="read""#
-            }
-            Self::NeedsScope(Scope::Submit) => {
-                r#"Bearer realm="leaderboard", error="insufficient_scope", scope="submit""#
-            }
-            Self::NeedsScope(Scope::Admin) => {
-                r#"Bearer realm="leaderboard", error="insufficient_scope", scope="admin""#
-            }
-        };
-        (WWW_AUTHENTICATE, HeaderValue::from_static(challenge))
-    }
-
-    /// The reason, as a sentence for people.
-    pub fn detail(self) -> String {
-        match self {
-            Self::NoKey => "Send an API key, as `Authorization: Bearer KEY`.".to_owned(),
-            Self::UnknownKey => {
-                "The API key in the header Authorization is not valid; send `Bearer KEY`, once."
-                    .to_owned()
-            }
-            Self::NeedsScope(scope) => {
-                format!("This requires a key with the scope `{scope}`.")
-            }
-            Self::RateLimited(seconds) => {
-                format!("You have sent too many requests; try again in {seconds} s.")
-            }
-        }
-    }
 }
 
 #[cfg(test)]

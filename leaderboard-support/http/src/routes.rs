@@ -8,9 +8,10 @@
 use std::sync::LazyLock;
 
 use Scope::{Admin, Read, Submit};
-use http::Method;
+use http::header::IF_NONE_MATCH;
+use http::{HeaderMap, Method};
 
-use crate::protection::Scope;
+use crate::protection::{Requirement, Scope};
 
 /// Whether a request may be sent again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -93,6 +94,28 @@ routes! {
     READYZ: GET "/readyz" None, Read;
     OPENAPI: GET "/openapi.json" None, Read;
 }
+
+/// The routes that `--public-rankings` opens to everyone, and that a player token reads.
+static RANKINGS: &[&Route] = &[
+    &TOP_N_SCORES,
+    &PLAYER_RANKINGS,
+    &LIST_BOARDS,
+    &GET_BOARD,
+    &LIST_SEASONS,
+    &TOP,
+    &RANKS,
+    &DISTRIBUTION,
+    &FOLLOW_BOARD,
+    &GET_PLAYERS,
+    &GET_PLAYER,
+    &AROUND,
+];
+
+/// The routes by which a player token submits.
+static SUBMISSIONS: &[&Route] = &[&ADD_VOTE, &SUBMIT_SCORES];
+
+/// The routes that use the board `default` without naming it.
+static OF_DEFAULT_BOARD: &[&Route] = &[&ADD_VOTE, &TOP_N_SCORES, &PLAYER_RANKINGS];
 
 /// The paths of the static files, which need no key.
 pub static FILES: &[&str] = &[
@@ -235,6 +258,29 @@ impl Path {
         let most = self.routes.iter().map(|route| route.scope).max();
         let most = most.unwrap_or(self.is_unknown().then_some(Admin));
         if method.is_safe() { most.min(Some(Read)) } else { most }
+    }
+
+    /// What a request for `path`, which has this pattern, requires of its client.
+    pub fn requirement<'a>(&self, method: &Method, path: &'a str) -> Requirement<'a> {
+        let route = self.route(method);
+        let is_in = |routes: &[&Route]| {
+            route.is_some_and(|route| routes.iter().any(|it| std::ptr::eq(*it, route)))
+        };
+        let reads_rankings = is_in(RANKINGS);
+        let board = match reads_rankings || is_in(SUBMISSIONS) {
+            true if is_in(OF_DEFAULT_BOARD) => Some("default"),
+            true => segment(path, "board"),
+            false => None,
+        };
+        Requirement { scope: self.scope(method), reads_rankings, board }
+    }
+
+    /// Whether the request has `If-None-Match: *` for a change that cannot honour it, and so must
+    /// not be made (RFC 9110 §13.1.2). The targets of `POST` have no representation: there it holds.
+    pub fn fails_if_none_match(&self, method: &Method, headers: &HeaderMap) -> bool {
+        matches!(*method, Method::PUT | Method::PATCH | Method::DELETE)
+            && !(method == SET_BOARD.method && self.pattern == SET_BOARD.pattern)
+            && headers.get_all(IF_NONE_MATCH).iter().any(|tags| tags == "*")
     }
 
     /// Whether this is a health check, which no rate limit counts: a refusal would make a healthy

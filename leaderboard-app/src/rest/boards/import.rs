@@ -85,7 +85,7 @@ struct RefusedRows {
 pub(super) async fn import(api: Arc<Api>, request: Request) -> Result<Response, Problem> {
     let board = path::board(&request)?;
     let (head, body) = request.into_parts();
-    let writing = WriteOptions::from_headers(&head.headers, api.request_timeout)?;
+    let writing = WriteOptions::from_head(&head, api.request_timeout)?;
     let allowed =
         &["format", "encoding", "decimal_mark", "player_column", "score_column", "season"];
     let mut params = Params::from_query(head.uri.query(), allowed)?;

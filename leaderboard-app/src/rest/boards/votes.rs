@@ -70,7 +70,7 @@ pub(crate) async fn read_vote(
     timeout: Duration,
 ) -> Result<(AddVote, WriteOptions), Problem> {
     let (head, body) = request.into_parts();
-    let writing = WriteOptions::from_headers(&head.headers, timeout)?;
+    let writing = WriteOptions::from_head(&head, timeout)?;
     let media = MediaType::from_headers(&head.headers)?;
     let mut params = Params::new(&["player", "score"]);
     params.add_query(head.uri.query())?;

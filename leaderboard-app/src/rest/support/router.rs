@@ -71,8 +71,17 @@ impl Routes {
                 format!("This path does not know {}; see the header Allow.", request.method());
             return Err(Problem::client_error(Code::MethodNotAllowed, detail));
         };
+        if path.fails_if_none_match(method, request.headers()) {
+            let detail = "Only PUT of a board takes `If-None-Match: *`. Read first, and send the \
+                ETag in If-Match.";
+            return Err(Problem::client_error(Code::ConditionFailed, detail));
+        }
         let mut response = handler(Arc::clone(api), request).await?;
-        if is_head && let Body::Full(body) = std::mem::take(response.body_mut()) {
+        // The length in a 304 would have to be that of the full answer (RFC 9110 §8.6).
+        if is_head
+            && response.status() != StatusCode::NOT_MODIFIED
+            && let Body::Full(body) = std::mem::take(response.body_mut())
+        {
             response.headers_mut().insert(CONTENT_LENGTH, body.len().into());
         }
         Ok(response)

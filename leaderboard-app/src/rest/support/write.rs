@@ -1,11 +1,14 @@
 //! Changes of a board: how the request is parsed, the change proposed, and the response made.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use http::request::Parts;
 use http::{HeaderMap, HeaderValue};
 use leaderboard_app_http::body::{Body, Request, Response};
 use leaderboard_app_http::headers::IDEMPOTENCY_RECORDED;
+use leaderboard_app_http::protection::PlayerToken;
 use leaderboard_app_state::idempotency::IdempotencyKey;
 use leaderboard_app_state::leaderboard::Leaderboard;
 use leaderboard_app_state::log::admin::{self, AdminChange, AdminReply, Effects};
@@ -25,10 +28,12 @@ use super::response::{json, mark_replayed, set_position_headers};
 use super::{etag, memory, request};
 
 /// The options that all changes have in common.
+#[derive(Clone)]
 pub(crate) struct WriteOptions {
     pub(crate) key: Option<IdempotencyKey>,
     condition: Condition,
     pub(crate) deadline: Deadline,
+    token: Option<Arc<PlayerToken>>,
 }
 
 impl WriteOptions {
@@ -64,31 +69,35 @@ impl WriteOptions {
         timeout: Duration,
     ) -> Result<(Params, Params, Self), Problem> {
         let (head, body) = request.into_parts();
-        let writing = Self::from_headers(&head.headers, timeout)?;
+        let writing = Self::from_head(&head, timeout)?;
         let query = Params::from_query(head.uri.query(), in_query)?;
         let params = read_object(&head.headers, body, writing.deadline, allowed).await?;
         Ok((query, params, writing))
     }
 
     /// Parses the options in the headers; `timeout` is for requests that set none.
-    pub(crate) fn from_headers(headers: &HeaderMap, timeout: Duration) -> Result<Self, Problem> {
+    pub(crate) fn from_head(head: &Parts, timeout: Duration) -> Result<Self, Problem> {
+        let (headers, token) = (&head.headers, head.extensions.get::<Arc<PlayerToken>>().cloned());
         let deadline = Deadline::from_headers(headers, timeout)?;
-        let key = request::idempotency_key(headers)?;
-        Ok(Self { key, condition: etag::parse_if_match(headers)?, deadline })
+        let mut key = request::idempotency_key(headers)?;
+        if let (Some(key), Some(token)) = (&mut key, &token) {
+            let scoped = token.scoped_idempotency_key(key.as_str());
+            *key = IdempotencyKey::new(&scoped).expect("letters and digits");
+        }
+        Ok(Self { key, condition: etag::parse_if_match(headers)?, deadline, token })
     }
 
     /// The options for one of several changes that a request makes, each with a key of its own. The
     /// condition is for the first only, because that changes the board.
     pub(crate) fn for_part(&self, number: usize) -> Self {
         if number == 0 {
-            let Self { key, condition, deadline } = self;
-            return Self { key: key.clone(), condition: condition.clone(), deadline: *deadline };
+            return self.clone();
         }
         let key = self.key.as_ref().map(|key| {
             let hash = xxh3_128_with_seed(key.as_str().as_bytes(), number as u64);
             IdempotencyKey::new(&format!("import-{hash:032x}")).expect("letters and digits")
         });
-        Self { key, condition: Condition::Always, deadline: self.deadline }
+        Self { key, condition: Condition::Always, ..self.clone() }
     }
 
     /// This node's state, however old, for a check before the change is proposed.
@@ -124,6 +133,10 @@ impl WriteOptions {
         command: Bytes,
         records_refusal: bool,
     ) -> Result<WriteResult, Problem> {
+        // Every submission passes here, with its final names. Tokens reach no other change.
+        if let (Some(token), Change::Submit { scores, .. }) = (&self.token, change) {
+            token.authorize_players(scores.iter().map(|it| it.player)).map_err(Problem::denied)?;
+        }
         let _admitted = memory::admit(api, change, self.key.as_ref(), self.deadline).await?;
         self.propose_encoded(api, command, records_refusal).await
     }

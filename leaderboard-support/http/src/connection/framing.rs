@@ -28,7 +28,10 @@ const REFUSED_REQUEST: &[u8] =
     b"GET /lb/refused HTTP/1.1\r\nhost: refused\r\nconnection: close\r\n\r\n";
 
 /// Maximum number of headers. The HTTP parser refuses more without an explanation.
-const HEADERS_MAX: usize = 100;
+pub const HEADERS_MAX: usize = 100;
+
+/// Maximum bytes of the request line and headers at a node.
+pub const NODE_HEAD_BYTES_MAX: usize = 16 << 10;
 
 /// Maximum bytes of a chunk's size line, and of a trailer section.
 const CHUNK_LINE_BYTES_MAX: u32 = 4 << 10;

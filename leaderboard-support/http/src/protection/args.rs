@@ -86,14 +86,47 @@ impl ProtectionArgs {
             _ => return Err("--http-tls-cert and --http-tls-key need each other".into()),
         };
         Ok(Protection {
-            boards_max: None,
-            memory_max: None,
             access,
             rate_limit,
             connections_per_client: self.connections_per_client,
             tls,
             trusted_proxies: self.trusted_proxies,
             cors_origins: self.cors_origins,
+            ..Protection::default()
         })
+    }
+}
+
+/// Options for players, beside [`ProtectionArgs`], which programs construct.
+#[derive(Clone, Debug, Default, clap::Args)]
+#[non_exhaustive]
+pub struct PlayerArgs {
+    /// Accept player tokens (JWT) that are signed with a key from this file. `leaderboard key new-secret` prints
+    /// the lines for it. Reloaded when the file changes
+    #[arg(long, env = "LEADERBOARD_TOKEN_KEYS", value_name = "FILE")]
+    pub token_keys: Option<PathBuf>,
+    /// Maximum rate of requests per player with a token, instead of --rate-limit [default: 10/s]
+    #[arg(long, env = "LEADERBOARD_TOKEN_RATE_LIMIT", value_name = "COUNT/s")]
+    pub token_rate_limit: Option<RateLimit>,
+    /// Let everyone read rankings, without an API key or a token
+    #[arg(long, env = "LEADERBOARD_PUBLIC_RANKINGS")]
+    pub public_rankings: bool,
+}
+
+impl PlayerArgs {
+    /// Checks the options against the others, and adds them.
+    pub fn apply_to(self, protection: &mut Protection) -> Result<(), String> {
+        if self.token_rate_limit.is_some() && self.token_keys.is_none() {
+            return Err("--token-rate-limit is nothing without --token-keys".into());
+        }
+        if self.public_rankings && !matches!(protection.access, Access::Keys(_)) {
+            return Err(
+                "--public-rankings needs --api-keys: without keys, writes are public too".into()
+            );
+        }
+        protection.token_keys = self.token_keys;
+        protection.token_rate_limit = self.token_rate_limit;
+        protection.public_rankings = self.public_rankings;
+        Ok(())
     }
 }

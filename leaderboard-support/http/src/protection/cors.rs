@@ -4,6 +4,7 @@
 //! key or JSON, it asks with an `OPTIONS` request, the preflight. Cookies play no part: permissions
 //! depend on keys.
 
+use std::fmt;
 use std::str::FromStr;
 
 use bytes::Bytes;
@@ -19,8 +20,8 @@ const METHODS: HeaderValue = HeaderValue::from_static("GET, HEAD, POST, PUT, PAT
 
 /// Headers that a page may send besides those that every page may.
 const ACCEPTED: HeaderValue = HeaderValue::from_static(
-    "Authorization, Consistency, Content-Type, Idempotency-Key, If-None-Match, Last-Event-ID, \
-     Raft-Min-Index, Request-Timeout, X-Request-Id",
+    "Authorization, Consistency, Content-Type, Idempotency-Key, If-Match, If-None-Match, \
+     Last-Event-ID, Raft-Min-Index, Request-Timeout, X-Request-Id",
 );
 
 /// Headers that a page may read besides those that every page may.
@@ -51,9 +52,14 @@ impl FromStr for Origin {
             return Ok(Self(ANY));
         }
         let (scheme, rest) = text.split_once("://").ok_or(OriginError)?;
+        let is_in_scheme = |c| matches!(c, 'a'..='z' | '0'..='9' | '+' | '-' | '.');
         let default_port = match scheme {
             "http" => ":80",
             "https" => ":443",
+            // Browsers send none of these as an origin.
+            "" | "file" | "ftp" | "ws" | "wss" => return Err(OriginError),
+            // Apps have schemes of their own, as in capacitor://localhost.
+            _ if scheme.chars().all(is_in_scheme) => "",
             _ => return Err(OriginError),
         };
         let authority: Authority = rest.parse().map_err(|_| OriginError)?;
@@ -64,6 +70,12 @@ impl FromStr for Origin {
         // The form that browsers send.
         let rest = rest.strip_suffix(default_port).unwrap_or(rest).to_ascii_lowercase();
         HeaderValue::try_from(format!("{scheme}://{rest}")).map(Self).map_err(|_| OriginError)
+    }
+}
+
+impl fmt::Display for Origin {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&String::from_utf8_lossy(self.0.as_bytes()))
     }
 }
 
@@ -169,6 +181,7 @@ mod tests {
             ("https://game.example", "https://game.example"),
             ("https://Game.Example:443", "https://game.example"),
             ("http://localhost:3000", "http://localhost:3000"),
+            ("capacitor://localhost", "capacitor://localhost"),
             ("http://[::1]:80", "http://[::1]"),
         ] {
             assert_eq!(given.parse::<Origin>().unwrap().0, said);

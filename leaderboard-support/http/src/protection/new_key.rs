@@ -1,8 +1,14 @@
-//! `leaderboard key new`: creates a key, which is shown once, and its line for the key file.
+//! `leaderboard key`: creates API keys and signing keys with the lines for their files, and signs
+//! player tokens.
+
+use std::path::PathBuf;
+use std::time::Duration;
 
 use clap::{Args, Subcommand};
+use followed_files::Followed;
 
 use super::keys::{Scope, format_key_line, validate_name};
+use super::tokens::SigningKeys;
 use crate::hex;
 
 /// Options of `leaderboard key`.
@@ -24,6 +30,24 @@ enum KeyCommand {
         #[arg(long, value_name = "SCOPE")]
         scope: Scope,
     },
+    /// Create a key that signs player tokens: prints its line, with the secret, for the --token-keys file
+    NewSecret {
+        /// Name of the key in the file: letters, digits and -._
+        #[arg(long, value_name = "NAME", value_parser = parse_name)]
+        name: String,
+    },
+    /// Sign a player token to try things; it is valid for an hour
+    Sign {
+        /// File with the signing keys, of which the last one is used
+        #[arg(long, value_name = "FILE")]
+        token_keys: PathBuf,
+        /// The player for whom the token submits
+        #[arg(long, value_name = "NAME")]
+        player: String,
+        /// A board that the token may use; can be repeated
+        #[arg(long = "board", value_name = "NAME", default_value = "default")]
+        boards: Vec<String>,
+    },
 }
 
 const NEW_HELP: &str = "\
@@ -37,14 +61,35 @@ The line goes to standard output and the key to standard error, so this works:
 /// The prefix of keys, for tools that search for leaked secrets.
 const PREFIX: &str = "lbk_";
 
-/// Creates a key; returns the text with the key for people, and the line for the file.
+/// The same for the secrets that sign player tokens.
+const SECRET_PREFIX: &str = "lbs_";
+
+const TOKEN_LIFETIME: Duration = Duration::from_secs(3600);
+
+/// Runs the command; returns the texts for standard error and for standard output.
 pub fn run(args: &KeyArgs) -> Result<(String, String), String> {
-    let KeyCommand::New { name, scope } = &args.what;
+    let (for_people, line) = match &args.what {
+        KeyCommand::New { name, scope } => {
+            let secret = random_secret(PREFIX)?;
+            let line = format_key_line(name, *scope, &secret);
+            (format!("The key, which is shown only this once:\n{secret}\n"), line)
+        }
+        KeyCommand::NewSecret { name } => {
+            (String::new(), format!("{name} HS256 {}", random_secret(SECRET_PREFIX)?))
+        }
+        KeyCommand::Sign { token_keys, player, boards } => {
+            let keys = Followed::open(vec![token_keys.clone()], SigningKeys::from_files);
+            let keys = keys.map_err(|why| why.to_string())?.current();
+            (String::new(), keys.sign(player, boards, TOKEN_LIFETIME)?)
+        }
+    };
+    Ok((for_people, format!("{line}\n")))
+}
+
+fn random_secret(prefix: &str) -> Result<String, String> {
     let mut bits = [0; 32];
     getrandom::fill(&mut bits).map_err(|why| format!("the system has no random bits: {why}"))?;
-    let secret = format!("{PREFIX}{}", hex::encode(&bits));
-    let line = format_key_line(name, *scope, &secret);
-    Ok((format!("The key, which is shown only this once:\n{secret}\n"), format!("{line}\n")))
+    Ok(format!("{prefix}{}", hex::encode(&bits)))
 }
 
 fn parse_name(text: &str) -> Result<String, String> {

@@ -52,6 +52,9 @@ impl FromStr for RateLimit {
 }
 
 impl RateLimit {
+    /// The default for a player with a token: 10/s.
+    pub(super) const PER_PLAYER: Self = Self { interval: Duration::from_millis(100), burst: 10 };
+
     /// The same limit, but this many requests may come at once.
     #[must_use]
     pub const fn with_burst(self, burst: u32) -> Self {
@@ -64,6 +67,8 @@ impl RateLimit {
 pub(super) enum ClientId<'a> {
     /// The name of a key.
     Key(&'a str),
+    /// The player of a token.
+    Player(&'a str),
     /// An address without a key. An IPv6 address stands for its whole /64 network.
     Address(IpAddr),
 }

@@ -39,7 +39,8 @@ async fn admission_requires_one_valid_key_with_scope() {
         for key in keys {
             headers.append(AUTHORIZATION, key.parse().unwrap());
         }
-        guard.admit(CLIENT, &headers, scope)
+        let required = Requirement { scope, reads_rankings: false, board: None };
+        guard.admit(CLIENT, &headers, required).map(drop)
     };
     let (look, votes) = (Some(Scope::Read), Some(Scope::Submit));
     for good in ["Bearer play", "bearer play", "BEARER  play"] {
@@ -78,7 +79,7 @@ async fn rate_limit_is_per_key_or_else_per_address() {
                 headers.insert(name, value.parse().unwrap());
             }
         }
-        guard.admit(peer.into(), &headers, Some(Scope::Read))
+        guard.admit(peer.into(), &headers, Requirement::api_key(Scope::Read)).map(drop)
     };
     let too_many = |answer| matches!(answer, Err(Denial::RateLimited(1..=30)));
     let (one, other, proxy) = ([1, 1, 1, 1], [2, 2, 2, 2], [10, 0, 0, 1]);

@@ -9,6 +9,7 @@ use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use leaderboard_app_http::protection::Origin;
 use raft_core::NodeId;
 use rustix::fs::{FlockOperation, flock};
 use rustix::io::Errno;
@@ -79,6 +80,29 @@ pub struct ClusterArgs {
     /// API key of this program. The status needs the scope read; writing and checking scores needs admin
     #[arg(long, env = "LEADERBOARD_API_KEY", hide_env_values = true, value_name = "KEY")]
     api_key: Option<String>,
+    /// File with the keys that sign player tokens; `leaderboard key new-secret` creates one
+    #[arg(long, value_name = "FILE")]
+    token_keys: Option<PathBuf>,
+    /// Let everyone read rankings, although there are --api-keys
+    #[arg(long)]
+    public_rankings: bool,
+    /// Sites whose pages may call the API from a browser (CORS), such as `http://localhost:3000`, or * for all
+    #[arg(long = "cors-origin", value_name = "ORIGIN,…", value_delimiter = ',')]
+    cors_origins: Vec<Origin>,
+}
+
+impl ClusterArgs {
+    /// The options about browsers and players, which all processes get.
+    fn player_arguments(&self) -> Vec<OsString> {
+        let mut arguments =
+            Vec::from_iter(self.public_rankings.then(|| "--public-rankings".into()));
+        if let Some(file) = &self.token_keys {
+            arguments.extend(["--token-keys".into(), file.into()]);
+        }
+        let origins = self.cors_origins.iter();
+        arguments.extend(origins.map(|origin| format!("--cors-origin={origin}").into()));
+        arguments
+    }
 }
 
 /// One of the processes.
@@ -119,6 +143,7 @@ pub(crate) struct Plan {
     api_keys: Option<PathBuf>,
     no_api_keys: bool,
     api_key: Option<String>,
+    player_arguments: Vec<OsString>,
 }
 
 impl Plan {
@@ -142,6 +167,11 @@ impl Plan {
                  --api-keys FILE, or --no-api-keys if that is what you want"
             ));
         }
+        if options.public_rankings && api_keys.is_none() {
+            return Err(
+                "--public-rankings needs --api-keys: without keys, writes are public too".into()
+            );
+        }
         let plan = Self {
             nodes,
             base_port,
@@ -152,6 +182,7 @@ impl Plan {
             api_keys,
             no_api_keys,
             api_key,
+            player_arguments: options.player_arguments(),
         };
         match plan.node_ids().find(|&id| listen.port() == plan.http_address(id).port()) {
             Some(id) => Err(format!(
@@ -346,6 +377,7 @@ impl Plan {
             OsString::from(self.node_ids().map(item).collect::<Vec<_>>().join(","))
         };
         let mut arguments: Vec<OsString> = vec!["--exit-with-stdin".into()];
+        arguments.extend_from_slice(&self.player_arguments);
         let mut option = |name: &str, value: OsString| arguments.extend([name.into(), value]);
         if let Some(file) = &self.api_keys {
             option("--api-keys", file.into());
@@ -467,6 +499,20 @@ mod tests {
         assert_eq!(flag_value(&plan, Member::Balancer, "--listen"), "127.0.0.1:9500");
         assert_eq!(flag_value(&plan, Member::Node(1), "--http"), "127.0.0.1:9501");
         assert_eq!(flag_value(&plan, Member::Node(1), "--advertise"), "127.0.0.1:8501");
+    }
+
+    #[test]
+    fn origins_and_token_keys_apply_to_all_processes() {
+        let origins = "http://localhost:3000,capacitor://localhost";
+        let plan =
+            parse_plan(&["--cors-origin", origins, "--token-keys", "t"]).expect("it can run");
+        for member in plan.members() {
+            assert_eq!(flag_value(&plan, member, "--token-keys"), "t", "{member}");
+            for origin in origins.split(',') {
+                assert!(plan.arguments(member).contains(&format!("--cors-origin={origin}").into()));
+            }
+        }
+        assert!(parse_plan(&["--public-rankings"]).is_err_and(|why| why.contains("--api-keys")));
     }
 
     #[test]

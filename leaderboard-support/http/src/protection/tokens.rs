@@ -1,0 +1,236 @@
+//! Player tokens: JSON Web Tokens (RFC 7519) that the game's server signs for one player.
+//!
+//! A file has a line for each signing key: its name, its algorithm and its secret. A token is tried
+//! with each key, by the algorithm of that key, so its own header chooses nothing (RFC 8725 §3.1).
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::{Duration, UNIX_EPOCH};
+
+use followed_files::{Content, FileError, Followed};
+use jsonwebtoken::errors::ErrorKind;
+use jsonwebtoken::{Algorithm, DecodingKey, EncodingKey, Header, Validation};
+use ring::digest::{SHA256, digest};
+use serde::Deserialize;
+use serde_json::json;
+
+use super::keys::validate_name;
+use crate::hex;
+
+/// Maximum number of signing keys, because a forged token is tried with all of them.
+const KEYS_MAX: usize = 16;
+
+/// Maximum length of a token, for the same reason.
+const TOKEN_BYTES_MAX: usize = 8 << 10;
+
+/// A random secret has at least this many different characters.
+const DISTINCT_BYTES_MIN: usize = 8;
+
+/// Words of the secrets in tutorials and templates.
+const PLACEHOLDERS: [&str; 4] = ["secret", "password", "change", "example"];
+
+/// An `exp` from here on is in milliseconds, and its token would never expire.
+const EXPIRY_MAX: f64 = 1e11;
+
+/// How many seconds the signer's clock may be ahead, for `nbf`.
+const CLOCK_SKEW: f64 = 60.0;
+
+/// The only `aud` that a token may have.
+const AUDIENCE: &str = "leaderboard";
+
+/// A key that signs tokens. It has no `Debug`, which would print the secret.
+struct SigningKey {
+    algorithm: Algorithm,
+    secret: String,
+    decoding: DecodingKey,
+    validation: Validation,
+}
+
+impl SigningKey {
+    fn parse(line: &str) -> Result<Self, &'static str> {
+        let [name, algorithm, secret] = line.split_whitespace().collect::<Vec<_>>()[..] else {
+            return Err("a key is NAME HS256 SECRET, as `leaderboard key new-secret` prints it");
+        };
+        validate_name(name)?;
+        // As long as the hash (RFC 7518 §3.2).
+        let (algorithm, bytes_min) = match algorithm {
+            "HS256" => (Algorithm::HS256, 32),
+            "HS384" => (Algorithm::HS384, 48),
+            "HS512" => (Algorithm::HS512, 64),
+            _ => return Err("an algorithm is HS256, HS384 or HS512"),
+        };
+        let lowercase = secret.to_ascii_lowercase();
+        if secret.len() < bytes_min
+            || secret.bytes().collect::<BTreeSet<_>>().len() < DISTINCT_BYTES_MIN
+            || PLACEHOLDERS.iter().any(|word| lowercase.contains(word))
+        {
+            return Err("the secret is weak: it needs 32 random characters (48 for HS384, 64 for \
+                HS512); `leaderboard key new-secret` makes one");
+        }
+        let mut validation = Validation::new(algorithm);
+        validation.set_audience(&[AUDIENCE]);
+        // The library reads the system's clock, which simulations must not.
+        validation.validate_exp = false;
+        let decoding = DecodingKey::from_secret(secret.as_bytes());
+        Ok(Self { algorithm, secret: secret.to_owned(), decoding, validation })
+    }
+
+    fn fingerprint(&self) -> (Algorithm, &str) {
+        (self.algorithm, &self.secret)
+    }
+}
+
+/// All signing keys that are valid.
+pub(super) struct SigningKeys(Vec<Arc<SigningKey>>);
+
+#[derive(Deserialize)]
+struct Claims {
+    sub: String,
+    boards: Vec<String>,
+    /// Seconds since 1970, perhaps with a fraction.
+    exp: f64,
+    nbf: Option<f64>,
+}
+
+impl SigningKeys {
+    /// Parses the file of `--token-keys`.
+    pub(super) fn from_files(contents: &[Content]) -> Result<Self, FileError> {
+        let [Content { path, bytes }] = contents else { unreachable!("keys have one file") };
+        Self::parse(bytes).map_err(|why| FileError::new(path, why))
+    }
+
+    fn parse(bytes: &[u8]) -> Result<Self, String> {
+        let text = str::from_utf8(bytes).map_err(|_| "it is no text")?;
+        let lines = (1..).zip(text.lines().map(str::trim));
+        let keys = lines.filter(|(_, line)| !line.is_empty() && !line.starts_with('#')).map(
+            |(number, line)| {
+                SigningKey::parse(line).map(Arc::new).map_err(|why| format!("line {number}: {why}"))
+            },
+        );
+        let keys: Vec<_> = keys.take(KEYS_MAX + 1).collect::<Result<_, _>>()?;
+        if keys.len() > KEYS_MAX {
+            return Err(format!("it has more than {KEYS_MAX} keys: delete old ones"));
+        }
+        Ok(Self(keys))
+    }
+
+    /// Checks a token. The error completes the sentence "The player token …".
+    pub(super) fn verify(&self, token: &[u8]) -> Result<PlayerToken, &'static str> {
+        let token = str::from_utf8(token).ok().filter(|token| token.len() <= TOKEN_BYTES_MAX);
+        let token = token.ok_or("is not a JWT of at most 8 KiB")?;
+        jsonwebtoken::decode_header(token).map_err(|_| "is not a signed JWT")?;
+        for key in &self.0 {
+            let decoded = jsonwebtoken::decode(token, &key.decoding, &key.validation);
+            match decoded.map_err(jsonwebtoken::errors::Error::into_kind) {
+                Ok(decoded) => return PlayerToken::new(decoded.claims, Arc::clone(key)),
+                Err(ErrorKind::InvalidSignature | ErrorKind::InvalidAlgorithm) => {}
+                Err(ErrorKind::InvalidAudience) => {
+                    return Err("is for another service: its `aud` is not `leaderboard`");
+                }
+                Err(_) => {
+                    return Err("needs `sub` (a string), `boards` (an array of strings) and \
+                        `exp` (a number)");
+                }
+            }
+        }
+        Err("is not signed with a secret of --token-keys and the algorithm of that line")
+    }
+
+    /// Signs a token with the last key of the file.
+    pub(super) fn sign(
+        &self,
+        player: &str,
+        boards: &[String],
+        lifetime: Duration,
+    ) -> Result<String, String> {
+        let key = self.0.last().ok_or("the file has no key: `key new-secret` makes one")?;
+        let expiry = unix_time().saturating_add(lifetime).as_secs();
+        let claims = json!({ "sub": player, "boards": boards, "exp": expiry });
+        let secret = EncodingKey::from_secret(key.secret.as_bytes());
+        jsonwebtoken::encode(&Header::new(key.algorithm), &claims, &secret)
+            .map_err(|why| format!("cannot sign the token: {why}"))
+    }
+}
+
+/// Whether these credentials have the three parts of a JWT.
+pub(super) fn is_jwt(credentials: &[u8]) -> bool {
+    memchr::memchr_iter(b'.', credentials).count() == 2
+}
+
+fn unix_time() -> Duration {
+    raft_env::wall_clock().duration_since(UNIX_EPOCH).unwrap_or_default()
+}
+
+/// A token whose signature and times have been checked.
+pub struct PlayerToken {
+    claims: Claims,
+    key: Arc<SigningKey>,
+}
+
+impl PlayerToken {
+    fn new(claims: Claims, key: Arc<SigningKey>) -> Result<Self, &'static str> {
+        let now = unix_time().as_secs_f64();
+        if claims.exp <= now {
+            Err("has expired: get a new one from the game's server")
+        } else if claims.exp >= EXPIRY_MAX {
+            Err("needs its `exp` in seconds, not milliseconds")
+        } else if claims.nbf.is_some_and(|begin| begin > now + CLOCK_SKEW) {
+            Err("is not valid yet (`nbf`)")
+        } else {
+            Ok(Self { claims, key })
+        }
+    }
+
+    pub(super) fn player(&self) -> &str {
+        &self.claims.sub
+    }
+
+    pub(super) fn has_board(&self, board: &[u8]) -> bool {
+        self.claims.boards.iter().any(|own| own.as_bytes() == board)
+    }
+
+    /// The idempotency key under which this player's `key` is recorded. No other player can choose a
+    /// key with the same result, to block this write or to get its answer.
+    pub fn scoped_idempotency_key(&self, key: &str) -> String {
+        // A key has no line break, so the text has one reading.
+        let hash = digest(&SHA256, format!("{key}\n{}", self.player()).as_bytes());
+        // The form of the balancer's keys, which the state stores in 16 bytes.
+        format!("lb-{}", hex::encode(&hash.as_ref()[..16]))
+    }
+
+    /// Resolves when the token expires, or its key leaves the file.
+    pub(super) async fn wait_invalid(&self, keys: &Followed<SigningKeys>) {
+        let left = Duration::try_from_secs_f64(self.claims.exp - unix_time().as_secs_f64());
+        let is_own = |key: &Arc<SigningKey>| key.fingerprint() == self.key.fingerprint();
+        let mut keys = keys.subscribe();
+        let removed = keys.wait_for(|keys| !keys.0.iter().any(is_own));
+        drop(tokio::time::timeout(left.unwrap_or_default(), removed).await);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const SECRET: &str = "0f1e2d3c4b5a69788796a5b4c3d2e1f0";
+
+    #[test]
+    fn weak_or_malformed_signing_key_is_rejected_without_its_secret() {
+        let good = format!("a HS256 {SECRET}");
+        for (bad, why) in [
+            (format!("b HS256 {}", &SECRET[1..]), "weak"),
+            (format!("b HS512 {SECRET}"), "weak"),
+            (format!("b HS256 {}", "ab".repeat(32)), "weak"),
+            ("b HS256 put-your-own-long-Secret-into-this-line".to_owned(), "weak"),
+            (format!("b none {SECRET}"), "an algorithm is"),
+            (format!("b {SECRET}"), "NAME HS256 SECRET"),
+        ] {
+            let refused = SigningKeys::parse(format!("{good}\n{bad}").as_bytes()).err().unwrap();
+            assert!(refused.starts_with("line 2: ") && refused.contains(why), "{bad}: {refused}");
+            assert!(!refused.contains(&SECRET[1..]));
+        }
+        let lines = |count| format!("# keys\n\n{good}\n").repeat(count);
+        assert!(SigningKeys::parse(lines(KEYS_MAX).as_bytes()).is_ok());
+        assert!(SigningKeys::parse(lines(KEYS_MAX + 1).as_bytes()).is_err());
+    }
+}
