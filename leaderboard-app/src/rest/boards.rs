@@ -338,6 +338,19 @@ pub(super) fn describe(document: &mut Document) {
         .board_read()
         .json_response(StatusCode::OK, "The board", &weekly())
         .finish();
+    describe_changes(document);
+    seasons::describe(document);
+    bans::describe(document);
+    scores::describe(document);
+    corrections::describe(document);
+    import::describe(document);
+    export::describe(document);
+    ranges::describe(document);
+    players::describe(document);
+    distribution::describe(document);
+}
+
+fn describe_changes(document: &mut Document) {
     let set = |created| Set { board: "race", created, effects: EffectsJson::default() };
     let only_new = json!({ "type": "string", "const": "*" });
     let refusals = &[Code::CrossOrigin, Code::InvalidName, Code::InvalidRules, Code::BoardNotEmpty];
@@ -375,13 +388,4 @@ pub(super) fn describe(document: &mut Document) {
             &Deleted { board: "race", deleted: true },
         )
         .finish();
-    seasons::describe(document);
-    bans::describe(document);
-    scores::describe(document);
-    corrections::describe(document);
-    import::describe(document);
-    export::describe(document);
-    ranges::describe(document);
-    players::describe(document);
-    distribution::describe(document);
 }

@@ -185,3 +185,15 @@ async fn new_commands_wait_until_all_members_know_them() {
     assert_eq!(call(client, "POST", "seasons/w1:end", Value::Null).await["ended"], json!(["w1"]));
     server.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn create_only_correction_overwrites_no_score() {
+    let server = Server::start().await;
+    let headers = [("content-type", "application/json"), ("if-none-match", "*")];
+    for status in [200, 412] {
+        let put =
+            server.client.send("PUT", "/v1/boards/default/players/ann", &headers, r#"{"score":1}"#);
+        assert_eq!(put.await.status.as_u16(), status);
+    }
+    server.stop().await;
+}

@@ -278,8 +278,10 @@ impl Path {
     /// Whether the request has `If-None-Match: *` for a change that cannot honour it, and so must
     /// not be made (RFC 9110 §13.1.2). The targets of `POST` have no representation: there it holds.
     pub fn fails_if_none_match(&self, method: &Method, headers: &HeaderMap) -> bool {
+        let creates =
+            method == Method::PUT && [SET_BOARD.pattern, SET_SCORE.pattern].contains(&self.pattern);
         matches!(*method, Method::PUT | Method::PATCH | Method::DELETE)
-            && !(method == SET_BOARD.method && self.pattern == SET_BOARD.pattern)
+            && !creates
             && headers.get_all(IF_NONE_MATCH).iter().any(|tags| tags == "*")
     }
 

@@ -4,12 +4,14 @@ use std::num::NonZeroU64;
 use std::sync::Arc;
 
 use http::StatusCode;
+use http::header::IF_NONE_MATCH;
 use leaderboard_app_http::body::{Request, Response};
 use leaderboard_app_http::openapi::Document;
 use leaderboard_app_http::routes;
+use leaderboard_app_state::board::Board;
 use leaderboard_app_state::log::change::Change;
 use leaderboard_app_state::reply::{Outcome, Refusal};
-use leaderboard_app_state::types::{BoardId, Score};
+use leaderboard_app_state::types::{BoardId, Player, Score};
 use raft_grpc::Consistency;
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -21,7 +23,6 @@ use super::view::{ALL, describe_season};
 use crate::rest::support::api::Api;
 use crate::rest::support::path;
 use crate::rest::support::problem::{Code, Problem};
-use crate::rest::support::request::Deadline;
 use crate::rest::support::write::{Veto, WriteOptions, WriteResult};
 
 /// `PUT /v1/boards/{board}/players/{player}`: sets the player's score in one ranking.
@@ -29,16 +30,23 @@ pub(super) async fn set_score(api: Arc<Api>, mut request: Request) -> Result<Res
     let board = path::board(&request)?;
     let player = path::player(&mut request)?;
     let allowed = &["score", "metadata"];
+    let only_new = request.headers().get_all(IF_NONE_MATCH).iter().any(|tags| tags == "*");
     let (season, mut params, writing) =
         WriteOptions::parse_with_season(request, allowed, api.request_timeout).await?;
     let sent = ParsedScore::read_for_player(player, &mut params)?
         .resolve_player(&api, writing.deadline)
         .await?;
     let season = season.as_deref().filter(|season| *season != ALL);
-    let veto = match season {
-        Some(season) => check_capacity(&api, writing.deadline, &board, season).await?,
-        None => None,
-    };
+    let mut veto = None;
+    if only_new || season.is_some() {
+        // A change just before this must count, also on a node that lags.
+        let state =
+            api.raft.read_within(Consistency::Linearizable, writing.deadline.remaining()).await;
+        veto = state.map_err(Problem::from_read_error)?.board(&board).and_then(|board| {
+            let exists = only_new.then(|| veto_overwrite(board, season, &sent.player));
+            exists.flatten().or_else(|| veto_eviction(board, season?))
+        });
+    }
     let change = Change::SetScore { board: board.as_str(), season, score: sent.submission() };
     let decided = writing.propose_with_veto(&api, &change, veto).await?;
     let decided = unless_sealed(decided)?;
@@ -50,24 +58,24 @@ fn unless_sealed(decided: WriteResult) -> Result<WriteResult, Problem> {
     decided.unless_refused(Refusal::SeasonOver, Code::SeasonSealed, detail)
 }
 
+/// Vetoes a score for a player who has one in this ranking.
+fn veto_overwrite(board: Board<'_>, season: Option<&str>, player: &Player) -> Option<Veto> {
+    season
+        .map_or(Some(board.all_time()), |name| Some(board.season(name)?.scores()))?
+        .row_of(player)?;
+    let problem = Problem::client_error(Code::ConditionFailed, "The player has a score.");
+    Some(Veto { refusal: Refusal::ConditionFailed, problem })
+}
+
 /// Vetoes a correction that would remove other players from an ended season: it kept them when the
 /// board got its capacity, and the correction would apply that to it.
-async fn check_capacity(
-    api: &Api,
-    deadline: Deadline,
-    board: &BoardId,
-    season: &str,
-) -> Result<Option<Veto>, Problem> {
-    // A change of the capacity just before this must count, also on a node that lags.
-    let state = api.raft.read_within(Consistency::Linearizable, deadline.remaining()).await;
-    let state = state.map_err(Problem::from_read_error)?;
-    let Some(board) = state.board(board) else { return Ok(None) };
+fn veto_eviction(board: Board<'_>, season: &str) -> Option<Veto> {
     let players = board
         .season(season)
         .filter(|it| !it.is_open() && it.seal().is_none())
         .map_or(0, |it| it.scores().len());
     let capacity = board.rules().capacity.map(NonZeroU64::get);
-    Ok(capacity.filter(|capacity| players > *capacity).map(|capacity| {
+    capacity.filter(|capacity| players > *capacity).map(|capacity| {
         let detail = format!(
             "The season has ended with {players} players, and now the board's `capacity` is \
              {capacity}, so this would remove the others. Raise `capacity`, set the score, and \
@@ -75,7 +83,7 @@ async fn check_capacity(
         );
         let problem = Problem::client_error(Code::TooManyPlayers, detail);
         Veto { refusal: Refusal::TooManyToDrop, problem }
-    }))
+    })
 }
 
 /// A removed player.
@@ -190,6 +198,28 @@ pub(super) fn describe(document: &mut Document) {
         ])
         .json_response(StatusCode::OK, "The score is set", &Receipt::EXAMPLE)
         .finish();
+    describe_removals(document, &name);
+    let schema = json!({
+        "type": "object", "properties": { "player": name }, "required": ["player"],
+        "additionalProperties": false,
+    });
+    document
+        .operation(&routes::RENAME_PLAYER, "renamePlayer", "Rename a player on all boards")
+        .with_description(
+            "Scores and places stay, also among equal scores and in seasons that have ended.",
+        )
+        .json_body(true, &schema, &json!({ "new name": { "value": { "player": "alicia" } } }))
+        .conditional_write()
+        .error_codes(&[Code::CrossOrigin, Code::InvalidName, Code::PlayerExists])
+        .json_response(
+            StatusCode::OK,
+            "The player was renamed",
+            &Renamed { player: "alicia", boards: 1 },
+        )
+        .finish();
+}
+
+fn describe_removals(document: &mut Document, name: &serde_json::Value) {
     let removed = Removed { player: "alice", boards: 1 };
     let season = "Remove the player only from this season: `day`, `week`, `month`, `current`, or a \
         season's name.";
@@ -198,7 +228,7 @@ pub(super) fn describe(document: &mut Document) {
         .with_description(
             "Also from all seasons, including those that have ended, unless `season` is given.",
         )
-        .query("season", season, &name)
+        .query("season", season, name)
         .conditional_write()
         .error_codes(&[
             Code::CrossOrigin,
@@ -219,23 +249,5 @@ pub(super) fn describe(document: &mut Document) {
         .conditional_write()
         .error_codes(&[Code::CrossOrigin])
         .json_response(StatusCode::OK, "The player was removed", &removed)
-        .finish();
-    let schema = json!({
-        "type": "object", "properties": { "player": name }, "required": ["player"],
-        "additionalProperties": false,
-    });
-    document
-        .operation(&routes::RENAME_PLAYER, "renamePlayer", "Rename a player on all boards")
-        .with_description(
-            "Scores and places stay, also among equal scores and in seasons that have ended.",
-        )
-        .json_body(true, &schema, &json!({ "new name": { "value": { "player": "alicia" } } }))
-        .conditional_write()
-        .error_codes(&[Code::CrossOrigin, Code::InvalidName, Code::PlayerExists])
-        .json_response(
-            StatusCode::OK,
-            "The player was renamed",
-            &Renamed { player: "alicia", boards: 1 },
-        )
         .finish();
 }

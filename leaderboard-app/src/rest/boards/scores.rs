@@ -107,7 +107,7 @@ enum Told<'a> {
 
 /// A score as it was sent.
 pub(super) struct ParsedScore {
-    player: Player,
+    pub(super) player: Player,
     score: Score,
     metadata: Option<String>,
 }

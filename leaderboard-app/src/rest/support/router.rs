@@ -72,7 +72,7 @@ impl Routes {
             return Err(Problem::client_error(Code::MethodNotAllowed, detail));
         };
         if path.fails_if_none_match(method, request.headers()) {
-            let detail = "Only PUT of a board takes `If-None-Match: *`. Read first, and send the \
+            let detail = "Only PUT of a board or score takes `If-None-Match: *`. Read first, and send the \
                 ETag in If-Match.";
             return Err(Problem::client_error(Code::ConditionFailed, detail));
         }

@@ -343,7 +343,6 @@ pub(crate) fn score_refusal_to_problem(refusal: Outcome, board: &BoardId) -> Pro
 
 /// Why the state machine has refused a change.
 pub(crate) fn refusal_to_problem(refusal: Outcome, board: &BoardId) -> Problem {
-    use Refusal as R;
     let (code, detail) = match refusal {
         Outcome::UnknownBoard => (Code::UnknownBoard, format!("There is no board {board}.")),
         Outcome::KeyReused => (
@@ -353,60 +352,12 @@ pub(crate) fn refusal_to_problem(refusal: Outcome, board: &BoardId) -> Problem {
         ),
         Outcome::OutOfBounds { score, delta } => (
             Code::ScoreOutOfBounds,
-            format!("{delta} would exceed `bounds` or `submission_bounds` of the board; the current score is {score}."),
+            format!(
+                "{delta} would exceed `bounds` or `submission_bounds` of the board; the current \
+                 score is {score}."
+            ),
         ),
-        Outcome::Refused(refusal) => match refusal {
-            R::MetadataTooLong => (
-                Code::MetadataTooLong,
-                "`metadata` is longer than the `metadata_bytes_max` of the board.".to_owned(),
-            ),
-            R::InvalidRules => {
-                (Code::InvalidRules, "`season_until_ms` needs a `season`, and a time in the future in milliseconds.".to_owned())
-            }
-            R::BoardOfVotes => (
-                Code::BoardOfVotes,
-                format!(
-                    "{board} is reserved for votes: it cannot be deleted, and its operator, \
-                     order, ranking and capacity cannot change."
-                ),
-            ),
-            R::BoardNotEmpty => (
-                Code::BoardNotEmpty,
-                "`operator`, `order` and `ranking` can only change while the board has no scores."
-                    .to_owned(),
-            ),
-            R::SeasonOver => (
-                Code::SeasonOver,
-                "The season is not open: it has ended, or never was. `seasons` lists them; one that \
-                 has ended starts again only by `:reopen`."
-                    .to_owned(),
-            ),
-            R::TooManyToDrop => (
-                Code::TooManyPlayers,
-                "Too many players would be removed; change `capacity` first, in steps.".to_owned(),
-            ),
-            R::TooManyBoards => (
-                Code::TooManyBoards,
-                "There are as many boards as `--boards-max` allows; delete one first.".to_owned(),
-            ),
-            R::BoardExists => (Code::BoardExists, format!("The board {board} already exists.")),
-            R::UnknownPlayer => (
-                Code::UnknownPlayer,
-                "The player has no score, or the rankings spell the name otherwise.".to_owned(),
-            ),
-            R::ConditionFailed => (
-                Code::ConditionFailed,
-                "The state has changed since the one with this entity tag; read it again."
-                    .to_owned(),
-            ),
-            R::UnknownSeason => {
-                (Code::UnknownSeason, format!("The board {board} has no such season now. A change needs its own name, as `seasons` lists it."))
-            }
-            R::PlayerExists => (
-                Code::PlayerExists,
-                "Another player has the new name, or it is banned; rename or remove that one first.".to_owned(),
-            ),
-        },
+        Outcome::Refused(refusal) => explain_refusal(refusal, board),
         _ => {
             // Nodes of a newer version may have understood it.
             let why = "This node does not understand the result: the nodes run different \
@@ -415,6 +366,67 @@ pub(crate) fn refusal_to_problem(refusal: Outcome, board: &BoardId) -> Problem {
         }
     };
     Problem::client_error(code, detail)
+}
+
+fn explain_refusal(refusal: Refusal, board: &BoardId) -> (Code, String) {
+    use Refusal as R;
+    match refusal {
+        R::MetadataTooLong => (
+            Code::MetadataTooLong,
+            "`metadata` is longer than the `metadata_bytes_max` of the board.".to_owned(),
+        ),
+        R::InvalidRules => (
+            Code::InvalidRules,
+            "`season_until_ms` needs a `season`, and a future time in milliseconds.".to_owned(),
+        ),
+        R::BoardOfVotes => (
+            Code::BoardOfVotes,
+            format!(
+                "{board} is reserved for votes: it cannot be deleted, and its operator, \
+                     order, ranking and capacity cannot change."
+            ),
+        ),
+        R::BoardNotEmpty => (
+            Code::BoardNotEmpty,
+            "`operator`, `order` and `ranking` can only change while the board has no scores."
+                .to_owned(),
+        ),
+        R::SeasonOver => (
+            Code::SeasonOver,
+            "The season is not open: it has ended, or never was. One that has ended \
+             starts again only by `:reopen`."
+                .to_owned(),
+        ),
+        R::TooManyToDrop => (
+            Code::TooManyPlayers,
+            "Too many players would be removed; change `capacity` first, in steps.".to_owned(),
+        ),
+        R::TooManyBoards => (
+            Code::TooManyBoards,
+            "There are as many boards as `--boards-max` allows; delete one first.".to_owned(),
+        ),
+        R::BoardExists => (Code::BoardExists, format!("The board {board} already exists.")),
+        R::UnknownPlayer => (
+            Code::UnknownPlayer,
+            "The player has no score, or the rankings spell the name otherwise.".to_owned(),
+        ),
+        R::ConditionFailed => (
+            Code::ConditionFailed,
+            "The state has changed since the one with this entity tag; read it again.".to_owned(),
+        ),
+        R::UnknownSeason => (
+            Code::UnknownSeason,
+            format!(
+                "The board {board} has no such season now. A change needs its own name, as \
+                 `seasons` lists it."
+            ),
+        ),
+        R::PlayerExists => (
+            Code::PlayerExists,
+            "Another player has the new name, or it is banned; rename or remove that one."
+                .to_owned(),
+        ),
+    }
 }
 
 /// Marks an answer that refuses every row without an entry in the log: a copy of the request may
