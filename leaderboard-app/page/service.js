@@ -78,7 +78,7 @@ export async function download(path) {
   const link = document.createElement("a");
   const disposition = response.headers.get("Content-Disposition") ?? "";
   const encoded = /filename\*=UTF-8''([^;]+)/.exec(disposition)?.[1] ?? "";
-  link.download = /filename="([^"]+)"/.exec(disposition)?.[1] ?? decodeURIComponent(encoded);
+  link.download = decodeURIComponent(encoded) || (/filename="([^"]+)"/.exec(disposition)?.[1] ?? "");
   link.href = URL.createObjectURL(file);
   link.click();
   setTimeout(() => URL.revokeObjectURL(link.href), DOWNLOAD_MS_MAX);

@@ -1,6 +1,8 @@
 //! Boards from files and into files.
 
 use std::fs;
+use std::io::{BufRead as _, BufReader, Write as _};
+use std::net::TcpListener;
 use std::time::{Duration, Instant};
 
 use crate::running::{
@@ -43,7 +45,7 @@ fn import_lists_bad_rows_for_correction() {
     let path = |name: &str| directory.path().join(name).to_str().unwrap().to_owned();
     let (_node, at) = start_single_node(&directory.path().join("data"));
     run_cli_ok("boards set b --rules {\"bounds\":{\"min\":0,\"max\":99}}", &at);
-    fs::write(path("a.csv"), "Name;Points\nann;5\nbob;many\n=eve;100\ncat;1.5\n").unwrap();
+    fs::write(path("a.csv"), "Name;Points\nann;5\nbob;many\n=eve;100\ncat;1x5\n").unwrap();
     let (code, stdout, stderr) =
         run_cli(&format!("import b {}", path("a.csv")), std::slice::from_ref(&at));
     assert_eq!(code, Some(0), "{stderr}");
@@ -52,7 +54,7 @@ fn import_lists_bad_rows_for_correction() {
     let lines: Vec<&str> = refused.lines().map(|line| line.split(',').next().unwrap()).collect();
     assert_eq!(lines, ["\u{feff}line", "3", "5", "4"], "{refused}");
     assert!(refused.contains(",'=eve,100,"), "{refused}");
-    let corrected = refused.replace("many", "3").replace("100", "10").replace("1.5", "2");
+    let corrected = refused.replace("many", "3").replace("100", "10").replace("1x5", "2");
     fs::write(path("b.csv"), corrected).unwrap();
     run_cli_ok(&format!("import b {}", path("b.csv")), &at);
     assert_eq!(run_cli_ok("export b", &at), "player,score\n'=eve,10\nann,5\nbob,3\ncat,2\n");
@@ -77,7 +79,8 @@ fn corrected_import_counts_no_row_twice() {
     let (_node, at) = start_single_node(&directory.path().join("data"));
     run_cli_ok("boards set sums --operator sum", &at);
     fs::write(path("a.csv"), "Name;Points\na;1.500\nb;10\n").unwrap();
-    let with_mark = |mark: &str| format!("import sums {} --decimal-mark {mark}", path("a.csv"));
+    let with_mark =
+        |mark: &str| format!("import sums {} --scale 1 --decimal-mark {mark}", path("a.csv"));
     assert!(run_cli_ok(&with_mark("."), &at).ends_with("1 counted, 1 refused\n"));
     let (code, _, stderr) = run_cli(&with_mark(","), std::slice::from_ref(&at));
     assert!(code == Some(1) && stderr.contains("with other options"), "{stderr}");
@@ -98,10 +101,9 @@ fn corrected_import_counts_no_row_twice() {
 
     // The list of refused rows is corrected in two steps.
     fs::write(path("c.csv"), "Name;Points\nc;one\nd;two\n").unwrap();
-    assert!(
-        run_cli_ok(&format!("import sums {}", path("c.csv")), &at)
-            .ends_with("0 counted, 2 refused\n")
-    );
+    let (code, stdout, _) =
+        run_cli(&format!("import sums {}", path("c.csv")), std::slice::from_ref(&at));
+    assert!(code == Some(1) && stdout.ends_with("0 counted, 2 refused\n"), "{stdout}");
     let list = path("c.csv.refused.csv");
     for (word, number) in [("one", "1"), ("two", "2")] {
         let corrected = fs::read_to_string(&list)
@@ -113,21 +115,74 @@ fn corrected_import_counts_no_row_twice() {
     assert_eq!(run_cli_ok("export sums", &at), "player,score\nd,2\nc,1\n");
 }
 
-/// The cluster does not remember a batch whose rows were all refused.
 #[test]
-fn import_resumes_after_fully_rejected_batch() {
+fn import_with_question_in_last_row_counts_nothing() {
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("a.csv").to_str().unwrap().to_owned();
     let (_node, at) = start_single_node(&directory.path().join("data"));
     run_cli_ok("boards set b --rules {\"bounds\":{\"min\":0,\"max\":9999}}", &at);
     let batch = |score: u32| (0..1000).map(|n| format!("p{n};{score}\n")).collect::<String>();
-    let rows = format!("Name;Points\n{}{}last;5.000\n", batch(1), batch(10_000));
-    fs::write(&file, rows).unwrap();
-    // The question about the last row interrupts the import after both batches.
-    let (code, _, stderr) = run_cli(&format!("import b {file}"), std::slice::from_ref(&at));
-    assert!(code == Some(1) && stderr.contains("--decimal-mark"), "{stderr}");
-    let said = run_cli_ok(&format!("import b {file} --decimal-mark ,"), &at);
-    assert!(said.ends_with("a.csv: 1001 counted, 1000 refused\n"), "{said}");
+    fs::write(&file, format!("Name;Points\n{}{}x;\nlast;5,5\n", batch(1), batch(1000))).unwrap();
+    let import = |options| run_cli(&format!("import b {file}{options}"), std::slice::from_ref(&at));
+    for (options, exit_code, said) in [
+        ("", 1, "--scale 1000"),
+        (" --scale 10 --strict", 1, "line 2002: the score is missing"),
+        (" --scale 10 --dry-run", 0, "2001 to submit, 1 refused"),
+    ] {
+        let (code, stdout, stderr) = import(options);
+        assert!(
+            code == Some(exit_code) && (stdout + &stderr).contains(said),
+            "{options}: {stderr}"
+        );
+        assert_eq!(run_cli_ok("export b", &at), "player,score\n");
+    }
+    let (_, stdout, stderr) = import(" --scale 10");
+    assert!(stdout.ends_with("a.csv: 1001 counted, 1001 refused\n"), "{stdout}");
+    assert!(stderr.contains(r#"player in column "Name", score in column "Points""#), "{stderr}");
+    // The list has the unit of the file, also for the rows that the board has refused.
+    run_cli_ok("boards set wide --like b --rules {\"bounds\":null}", &at);
+    run_cli_ok(&format!("import wide {file}.refused.csv"), &at);
+    assert!(run_cli_ok("export wide", &at).starts_with("player,score\np0,10000\n"));
+}
+
+#[test]
+fn copy_by_spreadsheet_export_keeps_names_and_rules() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = |name: &str| directory.path().join(name).to_str().unwrap().to_owned();
+    let (_node, at) = start_single_node(&directory.path().join("data"));
+    let rows = "player,score\nZoë,4\n007,3\n76500000000000001,2\n76500000000000002,1\n";
+    fs::write(path("a.csv"), rows).unwrap();
+    run_cli_ok("boards set a --rules {\"bounds\":{\"max\":4},\"decimals\":1}", &at);
+    run_cli_ok(&format!("import a {}", path("a.csv")), &at);
+    run_cli_ok(&format!("export a {} --spreadsheet", path("b.csv")), &at);
+    let file = fs::read_to_string(path("b.csv")).unwrap();
+    assert!(file.starts_with("\u{feff}player,score\nZoë,4\n=\"007\",3\n"), "{file}");
+    run_cli_ok("boards set b --like a", &at);
+    run_cli_ok(&format!("import b {} --strict", path("b.csv")), &at);
+    assert_eq!(run_cli_ok("export b", &at), rows);
+    fs::write(path("c.csv"), "player,score\nada,1\nbo,5\n").unwrap();
+    let (code, stdout, _) = run_cli(&format!("import b {} --strict", path("c.csv")), &[at]);
+    assert!(code == Some(1) && stdout.ends_with("1 counted, 1 refused\n"), "{stdout}");
+}
+
+/// A proxy that speaks HTTP/1.0 ends a body by closing the connection, also if the node has died.
+#[test]
+fn export_cut_off_behind_proxy_fails() {
+    let proxy = TcpListener::bind("127.0.0.1:0").unwrap();
+    let at = [proxy.local_addr().unwrap().to_string()];
+    std::thread::spawn(move || {
+        for mut client in proxy.incoming().flatten() {
+            BufReader::new(&client).lines().map_while(Result::ok).find(String::is_empty);
+            let _ = client
+                .write_all(b"HTTP/1.0 200 OK\r\nExport-Rows: 2\r\n\r\nplayer,score\nada,41\nbo,3");
+        }
+    });
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("a.csv");
+    for to in ["-", file.to_str().unwrap()] {
+        let (code, _, stderr) = run_cli(&format!("export b {to} --timeout 1s"), &at);
+        assert!(code != Some(0) && stderr.contains("cut off") && !file.exists(), "{stderr}");
+    }
 }
 
 /// The importer and the node are killed, each in the middle. On this board scores add up, so a row

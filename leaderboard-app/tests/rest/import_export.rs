@@ -23,7 +23,9 @@ async fn import_counts_once_and_lists_bad_rows() {
         let bad = json!({
             "line": 2502, "player": "bad", "score": "x", "reason": "the score is not a number",
         });
-        assert_eq!(answer.json(), json!({ "counted": 2500, "refused": 1, "rows": [bad] }));
+        let reading = r#"CSV with ';', player in column "Name", score in column "Points""#;
+        let expected = json!({ "counted": 2500, "refused": 1, "rows": [bad], "reading": reading });
+        assert_eq!(answer.json(), expected);
         assert_eq!(answer.header("idempotency-replayed"), replayed);
     }
     let best = client.get("/v1/boards/default/top?n=1").await.json();
@@ -31,6 +33,9 @@ async fn import_counts_once_and_lists_bad_rows() {
 
     for (target, file, status, code) in [
         ("/v1/boards/default/import", "player;score\na;1.234\n", 422, "unclear_file"),
+        ("/v1/boards/default/import", "player,score\na,x\n", 422, "unclear_file"),
+        ("/v1/boards/default/import?strict=true", "player,score\na,x\nb,1\n", 422, "unclear_file"),
+        ("/v1/boards/default/import?scale=3", "a,1\n", 400, "wrong_type"),
         ("/v1/boards/default/import", "", 422, "unclear_file"),
         ("/v1/boards/default/import?format=xml", "player,score\n", 400, "wrong_type"),
         ("/v1/boards/none/import", "player,score\na,1\n", 404, "unknown_board"),
@@ -42,6 +47,10 @@ async fn import_counts_once_and_lists_bad_rows() {
             "{file}"
         );
     }
+    let dry = "/v1/boards/default/import?dry_run=true&scale=100";
+    let said = client.send("POST", dry, &[CSV], "ada: 1.5\n").await.json();
+    assert_eq!(said["preview"], json!([["ada", 150]]));
+    assert_eq!(client.get("/v1/boards/default/top?n=1").await.json()["of"], 2500);
     let asked = import(client, "/v1/boards/default/import", "player;score\na;1.234\n").await.json();
     assert!(asked["detail"].as_str().unwrap().contains("decimal_mark="), "{asked}");
     let target = "/v1/boards/default/import?decimal_mark=,";
@@ -69,8 +78,9 @@ async fn export_works_for_open_and_ended_seasons() {
     assert_eq!(spring.header("content-type"), Some("text/csv; charset=utf-8"));
     assert_eq!(
         spring.header("content-disposition"),
-        Some("attachment; filename*=UTF-8''b%2Dspring%2Ecsv")
+        Some("attachment; filename=\"b-spring.csv\"; filename*=UTF-8''b%2Dspring%2Ecsv")
     );
+    assert_eq!(spring.header("export-rows"), Some("3"));
     assert_eq!(client.get("/v1/boards/b/export?season=summer").await.body, "player,score\n");
     let rows = client.get("/v1/boards/b/export?format=json").await.json();
     assert_eq!(rows[1], json!({ "player": "@b", "score": 5 }));

@@ -5,6 +5,7 @@ use http::{HeaderName, HeaderValue};
 pub const CONSISTENCY: HeaderName = HeaderName::from_static("consistency");
 pub const FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
 pub const FORWARDED_HOST: HeaderName = HeaderName::from_static("x-forwarded-host");
+pub const EXPORT_ROWS: HeaderName = HeaderName::from_static("export-rows");
 pub const FORWARDED_PROTO: HeaderName = HeaderName::from_static("x-forwarded-proto");
 pub const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
 pub const IDEMPOTENCY_RECORDED: HeaderName = HeaderName::from_static("idempotency-recorded");

@@ -1,10 +1,14 @@
 //! The columns of a table, or the fields of an object, by their names.
 
-use super::Hints;
+use super::number::is_number;
+use super::{Hints, RowError, fatal_error, quoted};
+
+/// The field that has the key of a row in a JSON object.
+pub(crate) const KEY: &str = "key";
 
 /// Names of the column with the player, the clearest first, without spaces and signs. A column of
 /// a later group counts only if there is none of an earlier one.
-const PLAYER: [&[&str]; 3] = [
+const PLAYER: [&[&str]; 5] = [
     &["player"],
     &[
         "name",
@@ -20,7 +24,6 @@ const PLAYER: [&[&str]; 3] = [
         "alias",
         "login",
         "account",
-        "team",
         "participant",
         "spieler",
         "spielername",
@@ -43,8 +46,37 @@ const PLAYER: [&[&str]; 3] = [
         "玩家",
         "플레이어",
     ],
-    &["playerid", "userid", "playfabid", "memberid", "accountid", "id", "uuid", "email"],
+    &["team"],
+    &["playerid", "userid", "playfabid", "steamid", "memberid", "accountid", "id", "uuid", "email"],
+    &[KEY],
 ];
+
+/// From this group on, a name is weak: a column of an unknown name could be meant as well.
+const WEAK: usize = 2;
+
+/// From this group of [`PLAYER`] on, a column tells players of one name apart.
+const IDS: usize = 3;
+
+/// Names of columns that have neither the player nor the score.
+const NEITHER: [&str; 12] = [
+    "rank",
+    "pos",
+    "position",
+    "place",
+    "no",
+    "nr",
+    "platz",
+    "rang",
+    "date",
+    "timestamp",
+    "country",
+    "metadata",
+];
+
+const OPTIONS: [&str; 2] = ["--player-column", "--score-column"];
+
+/// How many columns a message lists.
+const LISTED_MAX: usize = 20;
 
 /// Names of the column with the score.
 const SCORE: [&[&str]; 3] = [
@@ -55,6 +87,8 @@ const SCORE: [&[&str]; 3] = [
         "point",
         "pts",
         "highscore",
+        "highscores",
+        "statvalue",
         "bestscore",
         "totalscore",
         "totalpoints",
@@ -76,15 +110,23 @@ const SCORE: [&[&str]; 3] = [
         "分数",
         "점수",
     ],
-    &["total", "value", "statvalue", "result", "votes", "rating", "xp", "time", "amount", "wins"],
+    &["total", "value", "result", "votes", "rating", "xp", "time", "amount", "wins"],
 ];
 
 /// The columns with the parts of a row.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Columns {
     pub player: usize,
     pub score: usize,
     pub metadata: Option<usize>,
+    /// The column with ids, if the players were guessed to be in another.
+    pub id: Option<usize>,
+    /// The names of all columns; none without a header.
+    pub names: Vec<String>,
+    /// Whether the player, and the score, were guessed by a weak name.
+    pub is_weak: [bool; 2],
+    /// The columns that could be meant instead, in ascending order.
+    rivals: [Vec<usize>; 2],
 }
 
 /// Why the names do not tell the columns.
@@ -129,14 +171,117 @@ impl Columns {
         chosen: &ColumnSelection,
     ) -> Result<Self, ColumnError> {
         let plain: Vec<String> = names.iter().map(|name| normalize_name(name.as_ref())).collect();
-        let player = find_column(&plain, chosen.player.as_ref(), &PLAYER, "--player-column")?;
-        let score = find_column(&plain, chosen.score.as_ref(), &SCORE, "--score-column")?;
+        let (player, group) = find_column(&plain, chosen.player.as_ref(), &PLAYER, OPTIONS[0])?;
+        let (score, score_group) = find_column(&plain, chosen.score.as_ref(), &SCORE, OPTIONS[1])?;
         if player == score {
             return Err(ColumnError::NotFound);
         }
-        let metadata = plain.iter().position(|name| name == "metadata");
-        Ok(Self { player, score, metadata })
+        let others = || (0..plain.len()).filter(|at| ![player, score].contains(at));
+        let id =
+            PLAYER[IDS..].iter().find_map(|ids| others().find(|at| ids.contains(&&*plain[*at])));
+        let is_weak = [group >= WEAK, score_group >= WEAK];
+        let is_rival = |at: &usize| {
+            let name = &*plain[*at];
+            let is_id = PLAYER[IDS..].iter().any(|ids| ids.contains(&name));
+            !NEITHER.contains(&name) && !is_id && names[*at].as_ref() != "#"
+        };
+        Ok(Self {
+            player,
+            score,
+            metadata: plain.iter().position(|name| name == "metadata"),
+            id: id.filter(|_| chosen.player.is_none() && group < IDS),
+            names: names.iter().map(|name| name.as_ref().to_owned()).collect(),
+            is_weak,
+            rivals: is_weak.map(|is_weak| others().filter(|at| is_weak && is_rival(at)).collect()),
+        })
     }
+
+    pub(crate) fn by_position(player: usize, score: usize) -> Self {
+        Self { player, score, ..Self::default() }
+    }
+
+    /// A column as an option names it.
+    pub(crate) fn name(&self, at: usize) -> String {
+        let name = self.names.get(at).filter(|name| !name.is_empty());
+        name.map_or_else(|| (at + 1).to_string(), |name| quoted(name))
+    }
+
+    pub(crate) fn reading(&self) -> String {
+        let (player, score) = (self.name(self.player), self.name(self.score));
+        format!(", player in column {player}, score in column {score}")
+    }
+
+    pub(crate) fn id_in(&self, cells: &[String]) -> Option<String> {
+        cells.get(self.id?).filter(|id| !id.is_empty()).cloned()
+    }
+
+    /// Stops at a row in which a column of a weak name has a rival: a text beside the player, or a
+    /// number beside the score.
+    pub(crate) fn check_rivals(&self, line: u64, cells: &[String]) -> Result<(), RowError> {
+        let is_text = |cell: &str| {
+            let is_word = cell.contains(char::is_alphabetic) && !cell.starts_with(['[', '{']);
+            is_word && !is_number(cell) && !["true", "false"].contains(&cell)
+        };
+        let fits: [&dyn Fn(&str) -> bool; 2] = [&is_text, &is_number];
+        for (part, own) in [self.player, self.score].into_iter().enumerate() {
+            let mut rivals = self.rivals[part].iter().take_while(|at| **at < cells.len());
+            if let Some(rival) = rivals.find(|at| fits[part](&cells[**at]))
+                && cells.get(self.score).is_some_and(|score| is_number(score))
+            {
+                return fatal_error(
+                    line,
+                    either(&self.name(own), &self.name(*rival), OPTIONS[part]),
+                );
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether a later row has the columns of this one. If it has clearer ones, that is a question.
+    pub(crate) fn agrees_with(&self, later: &Self) -> Result<bool, String> {
+        let pairs = [(self.player, later.player), (self.score, later.score)];
+        for (part, (own, other)) in pairs.into_iter().enumerate() {
+            if self.names.get(own) == later.names.get(other) {
+                continue;
+            }
+            if self.is_weak[part] {
+                return Err(either(&self.name(own), &later.name(other), OPTIONS[part]));
+            }
+            if later.is_weak[part] {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+}
+
+fn either(first: &str, second: &str, option: &str) -> String {
+    format!(
+        "the columns {first} and {second} could both be meant: choose one with {option} {first} or \
+         {option} {second}"
+    )
+}
+
+/// Asks for the columns, and lists those that there are.
+pub(crate) fn list_names<T: AsRef<str>>(names: &[T]) -> String {
+    let names: Vec<_> = names.iter().take(LISTED_MAX).map(|name| quoted(name.as_ref())).collect();
+    format!(
+        "the player and the score are not found among {}: choose them by name or number, as in \
+         --player-column 1 --score-column 2",
+        names.join(", ")
+    )
+}
+
+/// Whether a text is clearly the name of a column with players.
+pub(crate) fn is_player_name(text: &str) -> bool {
+    let name = normalize_name(text);
+    PLAYER[..WEAK].iter().any(|group| group.contains(&&*name))
+}
+
+/// Whether a text is the name of a column with numbers that are no scores.
+pub(crate) fn is_rank_or_id(text: &str) -> bool {
+    let name = normalize_name(text);
+    text == "#" || NEITHER.contains(&&*name) || PLAYER[IDS].contains(&&*name)
 }
 
 /// Whether a text is the name of a column.
@@ -150,28 +295,29 @@ pub(crate) fn normalize_name(name: &str) -> String {
     name.chars().filter(|c| c.is_alphanumeric()).flat_map(char::to_lowercase).collect()
 }
 
+/// A column, and the group of its name.
 fn find_column(
     names: &[String],
     wanted: Option<&ColumnSelector>,
     known: &[&[&str]],
     option: &str,
-) -> Result<usize, ColumnError> {
+) -> Result<(usize, usize), ColumnError> {
     if let Some(wanted) = wanted {
         let found = names.iter().position(|name| *name == wanted.name);
         return found
             .or(wanted.number.filter(|number| *number < names.len()))
+            .map(|at| (at, 0))
             .ok_or(ColumnError::NotFound);
     }
-    for group in known {
+    for (rank, group) in known.iter().enumerate() {
         let mut found = (0..names.len()).filter(|at| group.contains(&&*names[*at]));
         let Some(first) = found.next() else { continue };
-        let Some(second) = found.next() else { return Ok(first) };
-        return Err(ColumnError::Ambiguous(format!(
-            "the columns {:?} and {:?} could both be meant: choose one with {option} {}",
-            names[first],
-            names[second],
-            first + 1
-        )));
+        let Some(second) = found.next() else { return Ok((first, rank)) };
+        let name = |at: usize| match names[first] == names[second] {
+            true => (at + 1).to_string(),
+            false => quoted(&names[at]),
+        };
+        return Err(ColumnError::Ambiguous(either(&name(first), &name(second), option)));
     }
     Err(ColumnError::NotFound)
 }

@@ -1,264 +1,346 @@
-//! JSON: lists of objects, also inside of other objects, or objects one after another.
+//! JSON. The rows are the members of one list or object, at any depth, or values one after another.
+//! A first pass finds all places that could have them; more than one is a question.
 
 use std::collections::BTreeMap;
 use std::io::Read;
 
 use serde_json::value::RawValue;
 
-use super::columns::{ColumnError, ColumnSelection, Columns, normalize_name};
-use super::number::{self, DecimalMark};
-use super::text::{ITEM_BYTES_MAX, TextReader, decode_utf8};
-use super::{BadRow, Hints, Row, RowError, fatal_error};
+use super::columns::{ColumnError, ColumnSelection, Columns, KEY, is_player_name, list_names};
+use super::number::{DecimalMark, is_number};
+use super::text::TextReader;
+use super::{BadRow, Cells, Format, Hints, RowError, fatal_error, quoted};
 
-/// How the rows are arranged.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum JsonLayout {
-    /// One row per line, so that a broken line does no harm to the others.
-    Lines,
-    /// Rows one after another, with or without commas.
-    Values,
-    /// In lists, such as the pages of an API, and how many brackets are open around the current one;
-    /// `None` after the last.
-    Lists(Option<u32>),
+mod cursor;
+use cursor::{Cursor, OUTSIDE, Step, peek_value, skip_comments, take_value};
+
+/// How many places a question names.
+const PLACES_MAX: usize = 8;
+
+pub(crate) struct Json {
+    cursor: Cursor,
+    /// Where the rows are. `None` if each line is one, so that a broken line does no harm to the others.
+    path: Option<String>,
+    chosen: ColumnSelection,
+    /// The columns of the first row.
+    pub(crate) columns: Option<Columns>,
+    /// The line and the fields of the first value without the columns.
+    unknown: Option<(u64, Vec<String>)>,
 }
 
-impl JsonLayout {
-    /// Recognises JSON by its beginning.
-    pub(crate) fn detect(head: &[u8]) -> Option<Self> {
-        let head = skip_comments(head);
-        match head.first()? {
-            b'[' if !starts_with_row(&head[1..])
-                && head[1..].trim_ascii_start().first() != Some(&b']') =>
-            {
-                Some(Self::Values)
+/// Whether the text begins as JSON does, and not as a name such as `[TSM]Bob`.
+pub(crate) fn detect(head: &[u8], hints: &Hints) -> bool {
+    let head = skip_comments(head);
+    if !matches!(head.first(), Some(b'[' | b'{')) || hints.separator.is_some() {
+        return false;
+    }
+    if let Some(format) = hints.format {
+        return matches!(format, Format::Json | Format::Jsonl);
+    }
+    let mut inside = head;
+    while let [b'[' | b'{', rest @ ..] = inside {
+        inside = skip_comments(rest);
+    }
+    let mut values = serde_json::Deserializer::from_slice(head).into_iter::<&RawValue>();
+    // Without a text at its beginning, the first value is all of the file, or has more than a tag.
+    matches!(inside.first(), None | Some(b'"' | b'\''))
+        || match values.next() {
+            Some(Ok(first)) => {
+                first.get().contains(',')
+                    || values.all(|it| it.is_ok()) && {
+                        !head.trim_ascii_end().last().is_some_and(u8::is_ascii_digit)
+                    }
             }
-            b'[' => Some(Self::Lists(None)),
-            b'{' => {
-                let first = head.split(|byte| matches!(byte, b'\r' | b'\n')).next()?;
-                if let Ok(fields) = serde_json::from_slice::<BTreeMap<String, &RawValue>>(first) {
-                    // A list inside of an object is the list of the rows, unless it is metadata.
-                    let has_list = fields.iter().any(|(name, value)| {
-                        let list = value
-                            .get()
-                            .strip_prefix('[')
-                            .filter(|_| normalize_name(name) != "metadata");
-                        list.is_some_and(|list| starts_with_row(list.as_bytes()))
-                    });
-                    return Some(if has_list { Self::Lists(None) } else { Self::Lines });
-                }
-                // The first object that is over, or the first list, outside of texts.
-                let mut is_text = false;
-                let found = head.iter().enumerate().find(|(at, byte)| {
-                    is_text ^= **byte == b'"';
-                    !is_text
-                        && (**byte == b'}' || **byte == b'[' && starts_with_row(&head[at + 1..]))
-                });
-                let is_list = found.is_some_and(|(at, byte)| {
-                    *byte == b'[' && !ends_with_metadata_key(&head[..at])
-                });
-                Some(if is_list { Self::Lists(None) } else { Self::Values })
+            Some(Err(error)) => error.is_eof(),
+            None => false,
+        }
+}
+
+/// The names and values of what may be a row: an object, a list of plain values, or the score in
+/// `"ada": 41`.
+struct Fields<'a> {
+    names: Vec<String>,
+    values: Vec<&'a str>,
+    is_list: bool,
+}
+
+impl<'a> Fields<'a> {
+    /// `key` is the key of the value, as JSON.
+    fn parse(value: &'a str, key: Option<&'a str>, hints: &Hints) -> serde_json::Result<Self> {
+        let object = serde_json::from_str::<BTreeMap<String, &'a RawValue>>;
+        let is_list = value.starts_with('[') && key.is_none();
+        let mut fields: Vec<(String, &str)> = if is_list {
+            let values: Vec<&RawValue> = serde_json::from_str(value)?;
+            (1_u32..).map(|at| at.to_string()).zip(values.into_iter().map(RawValue::get)).collect()
+        } else if key.is_some() && !value.starts_with('{') {
+            vec![("score".to_owned(), value.trim())]
+        } else {
+            object(value)?.into_iter().map(|(name, value)| (name, value.get())).collect()
+        };
+        for path in [&hints.player_column, &hints.score_column].into_iter().flatten() {
+            let member = |value, name| Some(object(value).ok()?.get(name)?.get());
+            let nested = || path.split('.').try_fold(value, member);
+            // The length first: the path comes from the user, and this runs for each row.
+            if let Some(nested) = (path.len() < value.len() && path.contains('.')).then(nested) {
+                fields.splice(..0, nested.map(|nested| (path.clone(), nested)));
             }
-            _ => None,
+        }
+        if fields.iter().all(|(name, _)| name != KEY) {
+            fields.extend(key.map(|key| (KEY.to_owned(), key)));
+        }
+        let (names, values) = fields.into_iter().unzip();
+        Ok(Self { names, values, is_list })
+    }
+}
+
+fn is_container(value: &str) -> bool {
+    value.starts_with(['[', '{'])
+}
+
+/// A text without its quotes; nothing for `null`.
+fn text_of(value: &str) -> String {
+    let other = |_| if value == "null" { String::new() } else { value.to_owned() };
+    serde_json::from_str(value).unwrap_or_else(other)
+}
+
+/// How much a value looks like a row.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Likeness {
+    Sure,
+    /// It is one if nothing else in the file is sure.
+    Possible,
+    /// It has a name and something like `total`, and a list that may have the rows.
+    RowOrWrapper,
+    No,
+}
+
+impl Json {
+    /// Finds the rows. The text has to be rewound afterwards.
+    pub(crate) fn open<R: Read>(text: &mut TextReader<R>, hints: &Hints) -> Result<Self, RowError> {
+        let (cursor, chosen) = (Cursor::default(), ColumnSelection::from_hints(hints));
+        let mut json = Self { cursor, path: None, chosen, columns: None, unknown: None };
+        let first =
+            skip_comments(text.buffered()).split(|byte| matches!(byte, b'\r' | b'\n')).next();
+        let first = String::from_utf8_lossy(first.unwrap_or_default());
+        let is_lines =
+            first.starts_with('{') && json.likeness(&first, None, hints) == Likeness::Sure;
+        if hints.list.is_some() || !is_lines {
+            json.path = Some(json.find_rows(text, hints)?);
+        }
+        Ok(json)
+    }
+
+    fn likeness(&self, value: &str, key: Option<&str>, hints: &Hints) -> Likeness {
+        let fields = Fields::parse(value, key.map(|_| "\"\""), hints).ok();
+        let Some(Fields { names, values, is_list }) = fields.filter(|_| is_container(value)) else {
+            return Likeness::No;
+        };
+        if is_list {
+            let is_plain = values.len() > 1 && !values.iter().any(|it| is_container(it));
+            let has_name = values.iter().any(|it| it.starts_with('"'));
+            return match is_plain && values.iter().any(|it| is_number(&text_of(it))) {
+                true if has_name => Likeness::Sure,
+                true => Likeness::Possible,
+                false => Likeness::No,
+            };
+        }
+        let has_list = names.iter().zip(&values).any(|(name, value)| {
+            let first = value.strip_prefix('[').map(str::trim_start);
+            first.is_some_and(is_container) && !name.eq_ignore_ascii_case("metadata")
+        });
+        let has_name = names.iter().any(|name| is_player_name(name));
+        match Columns::from_names(&names, &self.chosen) {
+            Ok(columns) if is_container(values[columns.score]) => Likeness::No,
+            Ok(columns) if columns.is_weak[1] && has_list && has_name => Likeness::RowOrWrapper,
+            Ok(columns) if columns.is_weak[1] && has_list => Likeness::No,
+            // As `"paging": {"total": 2}` is.
+            Ok(columns) if key.is_some() && columns.is_weak[0] => Likeness::Possible,
+            Ok(_) => Likeness::Sure,
+            Err(ColumnError::Ambiguous(_)) if !has_list => Likeness::Sure,
+            Err(_) if key.is_some() && has_name && !has_list => Likeness::Possible,
+            Err(_) => Likeness::No,
         }
     }
 
-    /// Takes what is before the first row.
-    pub(crate) fn skip_preamble<R: Read>(
+    /// The path of the list or object with the rows.
+    fn find_rows<R: Read>(
+        &self,
+        text: &mut TextReader<R>,
+        hints: &Hints,
+    ) -> Result<String, RowError> {
+        let (mut cursor, mut documents) = (Cursor::default(), 0_u64);
+        let (mut sure, mut possible) = (Vec::new(), Vec::new());
+        let note = |places: &mut Vec<String>, path: &str| {
+            if places.len() < PLACES_MAX && !places.iter().any(|it| it == path) {
+                places.push(path.to_owned());
+            }
+        };
+        loop {
+            let key = match cursor.step(text)? {
+                Step::End => break,
+                Step::Closed(it) if hints.list.as_ref() == Some(&it.path) => return Ok(it.path),
+                Step::Closed(it) => {
+                    let is_map = !it.is_in_list && it.members > 0 && it.scores == it.members;
+                    if is_map || it.is_list && it.members == 0 {
+                        note(&mut possible, &it.path);
+                    }
+                    continue;
+                }
+                Step::Value(key) => key,
+            };
+            if let Some(list) = hints.list.as_ref().filter(|list| *list == cursor.path()) {
+                return Ok(list.clone());
+            }
+            documents += u64::from(cursor.parent().is_none());
+            let (is_listed, is_in_list) =
+                cursor.parent().map_or((false, false), |it| (it.is_list, it.is_in_list));
+            let is_nested = matches!(text.peek()?, Some(b'[' | b'{'));
+            // An object in a row of a list is a part of that row.
+            let may_be_row = hints.list.is_none() && is_nested && (is_listed || !is_in_list);
+            let value =
+                if may_be_row { peek_value(text)?.map(String::from_utf8_lossy) } else { None };
+            let is_broken = |it: &str| is_listed && serde_json::from_str::<&RawValue>(it).is_err();
+            match value.map_or(Likeness::No, |it| match self.likeness(&it, key.as_deref(), hints) {
+                Likeness::No if is_broken(&it) => Likeness::Possible,
+                likeness => likeness,
+            }) {
+                Likeness::Sure => note(&mut sure, cursor.path()),
+                Likeness::Possible => note(&mut possible, cursor.path()),
+                likeness => {
+                    if likeness == Likeness::RowOrWrapper {
+                        note(&mut sure, cursor.path());
+                    } else if is_listed && is_nested {
+                        note(&mut possible, cursor.path());
+                    }
+                    let plain = cursor.enter(text, key.as_deref())?.map(|it| text_of(it.trim()));
+                    if let Some((plain, parent)) = plain.zip(cursor.parent()) {
+                        parent.scores += u64::from(plain.is_empty() || is_number(&plain));
+                    }
+                    continue;
+                }
+            }
+            take_value(text)?;
+        }
+        choose_place(if sure.is_empty() && documents == 1 { possible } else { sure }, hints)
+    }
+
+    pub(crate) fn reading(&self) -> String {
+        let place = match self.path.as_deref() {
+            None | Some(OUTSIDE) => " lines".to_owned(),
+            Some(".") => String::new(),
+            Some(path) => format!(", the rows in {}", quoted(path)),
+        };
+        format!("JSON{place}{}", self.columns.as_ref().map(Columns::reading).unwrap_or_default())
+    }
+
+    /// The line, the key and the text of the next row.
+    fn next_value<R: Read>(
         &mut self,
         text: &mut TextReader<R>,
-    ) -> Result<(), RowError> {
-        for _ in 0..text.buffered().len() - skip_comments(text.buffered()).len() {
-            text.next_byte()?;
+    ) -> Result<Option<(u64, Option<String>, String)>, RowError> {
+        let Some(path) = &self.path else {
+            while let Some((at, line)) = text.next_line()? {
+                if !skip_comments(line.as_bytes()).is_empty() {
+                    // Some programs put commas between the lines.
+                    return Ok(Some((at, None, line.trim().trim_end_matches(',').to_owned())));
+                }
+            }
+            return Ok(None);
+        };
+        loop {
+            match self.cursor.step(text)? {
+                Step::End => return Ok(None),
+                Step::Closed(_) => {}
+                Step::Value(key) if self.cursor.path() == path => {
+                    return Ok(Some((text.line_number(), key, take_value(text)?)));
+                }
+                Step::Value(key) => drop(self.cursor.enter(text, key.as_deref())?),
+            }
         }
-        if let Self::Lists(around) = self {
-            *around = seek_next_list(text, 0)?;
-        }
-        Ok(())
     }
 
-    /// The next row.
     pub(crate) fn next_row<R: Read>(
         &mut self,
         text: &mut TextReader<R>,
         hints: &Hints,
-        chosen: &ColumnSelection,
-    ) -> Result<Option<Row>, RowError> {
-        let (line, item) = match self {
-            Self::Lines => loop {
-                match text.next_line()? {
-                    None => return Ok(None),
-                    Some((_, line)) if skip_comments(line.as_bytes()).is_empty() => {}
-                    // Some programs put commas between the lines.
-                    Some((at, line)) => break (at, line.trim().trim_end_matches(',').to_owned()),
-                }
-            },
-            Self::Values => match next_value(text)? {
-                Some((at, item)) if !item.starts_with("```") => (at, item),
-                _ => return Ok(None),
-            },
-            Self::Lists(around) => loop {
-                let Some(open) = *around else { return Ok(None) };
-                match next_value(text)? {
-                    Some(value) => break value,
-                    None if text.peek()?.is_none() => {
-                        return fatal_error(
-                            text.line_number(),
-                            "the list does not end: the file is incomplete",
-                        );
-                    }
-                    None => *around = seek_next_list(text, open + 1)?,
-                }
-            },
+    ) -> Result<Option<Cells>, RowError> {
+        let Some((line, key, value)) = self.next_value(text)? else {
+            return match self.unknown.as_ref().filter(|_| self.columns.is_none()) {
+                Some((line, names)) => fatal_error(*line, list_names(names)),
+                None => Ok(None),
+            };
         };
-        parse_row(line, &item, hints, chosen)
-    }
-}
-
-/// The bytes after the comments at the beginning, and after the fence of Markdown.
-fn skip_comments(mut bytes: &[u8]) -> &[u8] {
-    loop {
-        bytes = bytes.trim_ascii_start();
-        if ![&b"//"[..], b"#", b"```"].iter().any(|mark| bytes.starts_with(mark)) {
-            return bytes;
+        let whole = || BadRow { line, player: value.clone(), ..BadRow::default() };
+        let key = key.map(|key| serde_json::Value::from(key).to_string());
+        let fields = match Fields::parse(&value, key.as_deref(), hints) {
+            Ok(fields) => fields,
+            Err(error) => return whole().reject(&format!("it is not a JSON object: {error}")),
+        };
+        let Some(columns) = self.columns_of(line, &fields, hints)? else {
+            self.unknown.get_or_insert((line, fields.names));
+            return whole().reject("it lacks the player or the score");
+        };
+        let values = fields.values;
+        let texts: Vec<String> = values.iter().map(|value| text_of(value)).collect();
+        columns.check_rivals(line, &texts)?;
+        let (player, score) = (texts[columns.player].clone(), texts[columns.score].clone());
+        let metadata = columns.metadata.map(|at| values[at].to_owned());
+        let row = BadRow { line, player, score, metadata, why: String::new() };
+        // A number that is no text has a point, if anything.
+        let is_text = values[columns.score].starts_with('"');
+        let mark = if is_text { hints.decimal_mark } else { Some(DecimalMark::Point) };
+        let (id, name) = (columns.id_in(&texts), values[columns.player]);
+        self.columns.get_or_insert(columns);
+        if !name.starts_with(|c: char| c == '"' || c == '-' || c.is_ascii_digit()) {
+            let why = format!("the name is neither a text nor a number, but {}", quoted(name));
+            return BadRow { player: String::new(), ..row }.reject(&why);
         }
-        let end = bytes.iter().position(|byte| matches!(byte, b'\r' | b'\n'));
-        bytes = &bytes[end.unwrap_or(bytes.len())..];
+        Ok(Some(Cells { row, mark, id, is_total: false }))
     }
-}
 
-/// Whether these bytes end with the name of the field `metadata`.
-fn ends_with_metadata_key(bytes: &[u8]) -> bool {
-    let name = bytes.trim_ascii_end().strip_suffix(b":").unwrap_or_default();
-    name.trim_ascii_end().to_ascii_lowercase().ends_with(b"\"metadata\"")
-}
-
-/// Whether these bytes after a bracket begin with a row.
-fn starts_with_row(bytes: &[u8]) -> bool {
-    matches!(bytes.trim_ascii_start().first(), Some(b'{' | b'['))
-}
-
-/// Goes to the first row of the next list that is outside of the `open` brackets. Returns how many are
-/// open around it; `None` if no list follows.
-fn seek_next_list<R: Read>(text: &mut TextReader<R>, open: u32) -> Result<Option<u32>, RowError> {
-    let (mut depth, mut is_outside) = (open, open == 0);
-    let (mut is_text, mut is_escaped) = (false, false);
-    // The line of an outer object, until it has a list.
-    let mut alone = None;
-    loop {
-        let line = text.line_number();
-        match text.next_byte()? {
-            None => return Ok(None),
-            Some(_) if is_escaped => is_escaped = false,
-            Some(b'\\') => is_escaped = is_text,
-            Some(b'"') => is_text = !is_text,
-            Some(_) if is_text => {}
-            Some(b'[') => {
-                while let Some(b' ' | b'\t' | b'\r' | b'\n') = text.peek()? {
-                    text.next_byte()?;
-                }
-                if is_outside && matches!(text.peek()?, Some(b'{' | b'[')) {
-                    return Ok(Some(depth));
-                }
-                (depth, alone) = (depth.saturating_add(1), None);
-            }
-            Some(b'{') => {
-                alone = if depth == 0 { Some(line) } else { alone };
-                depth = depth.saturating_add(1);
-            }
-            Some(b']' | b'}') => {
-                depth = depth.saturating_sub(1);
-                is_outside |= depth == 0;
-                if let (0, Some(line)) = (depth, alone) {
-                    return fatal_error(
-                        line,
-                        "this object is outside of the list: put it into the list",
-                    );
-                }
-            }
-            Some(_) => {}
+    /// The columns of a row. No field takes the place of one that the first row had, unless the
+    /// names of both leave no doubt.
+    fn columns_of(
+        &self,
+        line: u64,
+        Fields { names, values, is_list }: &Fields<'_>,
+        hints: &Hints,
+    ) -> Result<Option<Columns>, RowError> {
+        if *is_list && hints.player_column.is_none() && hints.score_column.is_none() {
+            let is_name = |at: usize| values[at].starts_with('"');
+            let player = match &self.columns {
+                _ if values.len() != 2 => None,
+                Some(first) => Some(first.player.min(1)),
+                None if is_name(1) && !is_number(&text_of(values[1])) && !is_name(0) => Some(1),
+                None => is_name(0).then_some(0),
+            };
+            return Ok(player.map(|player| Columns::by_position(player, 1 - player)));
+        }
+        let columns = match Columns::from_names(names, &self.chosen) {
+            Ok(columns) => columns,
+            Err(ColumnError::Ambiguous(why)) => return fatal_error(line, why),
+            Err(ColumnError::NotFound) => return Ok(None),
+        };
+        let Some(first) = &self.columns else { return Ok(Some(columns)) };
+        match first.agrees_with(&columns) {
+            Ok(agrees) => Ok(agrees.then_some(columns)),
+            Err(why) => fatal_error(line, why),
         }
     }
 }
 
-/// Takes the next value, up to the end of the list around it.
-fn next_value<R: Read>(text: &mut TextReader<R>) -> Result<Option<(u64, String)>, RowError> {
-    while let Some(b' ' | b'\t' | b'\r' | b'\n' | b',') = text.peek()? {
-        text.next_byte()?;
-    }
-    let line = text.line_number();
-    if matches!(text.peek()?, None | Some(b']')) {
-        return Ok(None);
-    }
-    let mut bytes = Vec::new();
-    let (mut depth, mut is_text, mut is_escaped) = (0_u32, false, false);
-    while let Some(byte) = text.peek()? {
-        if depth == 0 && !is_text && matches!(byte, b',' | b']' | b'\r' | b'\n') {
-            break;
-        }
-        text.next_byte()?;
-        bytes.push(byte);
-        if bytes.len() > ITEM_BYTES_MAX {
-            return fatal_error(
-                line,
-                "a value begins here that does not end: is a bracket or a quote missing?",
+fn choose_place(mut places: Vec<String>, hints: &Hints) -> Result<String, RowError> {
+    match &hints.list {
+        Some(list) => fatal_error(1, format!("--list {} is no list or object in it", quoted(list))),
+        None if places.len() > 1 => {
+            let names: Vec<_> = places.iter().map(|path| format!("--list {path:?}")).collect();
+            let why = format!(
+                "the rows could be in several places: choose one with {}, or name their field \
+                 with --score-column NAME",
+                names.join(" or ")
             );
+            fatal_error(1, why)
         }
-        match byte {
-            _ if is_escaped => is_escaped = false,
-            b'\\' => is_escaped = is_text,
-            b'"' => is_text = !is_text,
-            b'{' | b'[' if !is_text => depth += 1,
-            b'}' | b']' if !is_text => {
-                depth = depth.saturating_sub(1);
-                if depth == 0 {
-                    break;
-                }
-            }
-            _ => {}
-        }
+        None => Ok(places.pop().unwrap_or_else(|| OUTSIDE.to_owned())),
     }
-    decode_utf8(line, bytes).map(|item| Some((line, item)))
-}
-
-/// Reads an object with the fields of a row, or an array `["alice", 10]`.
-fn parse_row(
-    line: u64,
-    item: &str,
-    hints: &Hints,
-    chosen: &ColumnSelection,
-) -> Result<Option<Row>, RowError> {
-    let whole = || BadRow { line, player: item.to_owned(), ..BadRow::default() };
-    if let Ok([player, score]) = serde_json::from_str::<[&RawValue; 2]>(item) {
-        return build_row(line, [player, score], None, hints);
-    }
-    let fields: BTreeMap<String, &RawValue> = match serde_json::from_str(item) {
-        Ok(fields) => fields,
-        Err(error) => return whole().reject(&format!("it is not a JSON object: {error}")),
-    };
-    let (names, values): (Vec<String>, Vec<&RawValue>) = fields.into_iter().unzip();
-    match Columns::from_names(&names, chosen) {
-        Ok(Columns { player, score, metadata }) => {
-            build_row(line, [values[player], values[score]], metadata.map(|at| values[at]), hints)
-        }
-        Err(ColumnError::Ambiguous(why)) => fatal_error(line, why),
-        Err(ColumnError::NotFound) => whole().reject("it has no `player` and `score`"),
-    }
-}
-
-fn build_row(
-    line: u64,
-    [player, score]: [&RawValue; 2],
-    metadata: Option<&RawValue>,
-    hints: &Hints,
-) -> Result<Option<Row>, RowError> {
-    let text = |value: &RawValue| {
-        serde_json::from_str::<String>(value.get()).unwrap_or_else(|_| value.get().to_owned())
-    };
-    // A number that is no text has a point, if anything.
-    let is_text = score.get().starts_with('"');
-    let mark = if is_text { hints.decimal_mark } else { Some(DecimalMark::Point) };
-    let (player, score) = (text(player), text(score));
-    let parsed = number::parse(&score, mark);
-    let metadata = metadata.map(|it| it.get().to_owned());
-    BadRow { line, player, score, metadata, why: String::new() }.validate(parsed)
 }

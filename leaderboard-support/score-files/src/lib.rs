@@ -1,14 +1,15 @@
-//! Scores in files, as people and other programs save them: CSV, TSV, JSON, JSON lines, and the output
-//! of `redis-cli`. Pure: it reads from any [`Read`](std::io::Read), in constant memory.
+//! Scores in files, as people and other programs save them: CSV, TSV, JSON, JSON lines, `name: score`
+//! lines, and the output of `redis-cli`. Pure: it reads from any [`Read`](std::io::Read), in bounded memory.
 //!
 //! | module | contents |
 //! |---|---|
+//! | `survey` | the pass before an import: a file has one reading, or it is a question |
 //! | `reader` | which format a file has, and its rows one after another |
 //! | `text` | encodings and lines |
 //! | `columns` | which column has the player, and which the score |
-//! | `table`, `json`, `redis` | the rows of one format |
+//! | `table`, `json`, `lines`, `redis` | the rows of one format |
 //! | `number` | scores as people write them |
-//! | `writer` | rows as they are exported |
+//! | `writer`, `formula` | rows as they are exported |
 
 #![allow(missing_docs, reason = "as in private code, only what a name does not say is documented")]
 
@@ -18,20 +19,24 @@ use clap::ValueEnum;
 use leaderboard_app_state::types::Score;
 
 mod columns;
+mod formula;
 mod json;
+mod lines;
 pub mod metadata;
 mod number;
 mod reader;
 mod redis;
+mod survey;
 mod table;
 #[cfg(test)]
 mod tests;
 mod text;
 mod writer;
 
-pub use number::DecimalMark;
+pub use number::{DecimalMark, Scale};
 pub use reader::Reader;
-pub use writer::{Writer, bad_rows_header};
+pub use survey::{PREVIEW_ROWS, Survey, is_failure};
+pub use writer::{RowCounter, Writer, bad_rows_header};
 
 /// The format of a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -48,6 +53,45 @@ pub enum Format {
     Redis,
 }
 
+/// What is between the cells of a line.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+#[non_exhaustive]
+pub enum Separator {
+    #[value(alias = ",")]
+    Comma,
+    #[value(alias = ";")]
+    Semicolon,
+    Tab,
+    #[value(alias = "|")]
+    Bar,
+    #[value(alias = ":")]
+    Colon,
+    #[value(alias = "=")]
+    Equals,
+    Dash,
+    #[value(alias = " ")]
+    Space,
+}
+
+impl Separator {
+    const fn text(self) -> &'static str {
+        match self {
+            Self::Comma => ",",
+            Self::Semicolon => ";",
+            Self::Tab => "\t",
+            Self::Bar => "|",
+            Self::Colon => ":",
+            Self::Equals => "=",
+            Self::Dash => " - ",
+            Self::Space => " ",
+        }
+    }
+
+    fn name(self) -> String {
+        format!("{self:?}").to_lowercase()
+    }
+}
+
 /// Options for files that can be read in more than one way.
 #[derive(Clone, Debug, Default)]
 pub struct Hints {
@@ -59,6 +103,10 @@ pub struct Hints {
     pub player_column: Option<String>,
     /// The column with the score.
     pub score_column: Option<String>,
+    pub scale: Option<Scale>,
+    pub separator: Option<Separator>,
+    /// The list or object with the rows of a JSON file, as in `levels.easy`.
+    pub list: Option<String>,
 }
 
 /// A score in a file.
@@ -68,6 +116,8 @@ pub struct Row {
     pub line: u64,
     pub player: String,
     pub score: Score,
+    /// The score as in the file, if there is a scale.
+    pub unscaled: Option<Box<str>>,
     /// JSON.
     pub metadata: Option<String>,
 }
@@ -82,6 +132,31 @@ pub struct BadRow {
     pub why: String,
 }
 
+impl Row {
+    /// The row as one that cannot count, with its score in the unit of the file.
+    pub fn refuse(&self, why: &str) -> BadRow {
+        let score = self.unscaled.as_deref().map_or_else(|| self.score.to_string(), str::to_owned);
+        let (player, metadata) = (self.player.clone(), self.metadata.clone());
+        BadRow { line: self.line, player, score, metadata, why: why.to_owned() }
+    }
+}
+
+impl BadRow {
+    fn reject<T>(self, why: &str) -> Result<T, RowError> {
+        Err(RowError::Row(Self { why: why.to_owned(), ..self }))
+    }
+}
+
+/// A row as a format has it, before its score and name are checked.
+struct Cells {
+    row: BadRow,
+    mark: Option<DecimalMark>,
+    /// What tells players of the same name apart.
+    id: Option<String>,
+    /// Its name is that of a sum.
+    is_total: bool,
+}
+
 /// Why there is no row here.
 #[derive(Debug, thiserror::Error)]
 pub enum RowError {
@@ -93,6 +168,22 @@ pub enum RowError {
     Stop { line: u64, why: String },
     #[error(transparent)]
     Io(#[from] io::Error),
+}
+
+impl RowError {
+    /// The message with the parameters of a request in place of the options of the command.
+    pub fn with_parameter_names(&self) -> String {
+        let options =
+            "format encoding decimal-mark player-column score-column scale separator list";
+        options.split(' ').fold(self.to_string(), |text, name| {
+            text.replace(&format!("--{name} "), &format!("{}=", name.replace('-', "_")))
+        })
+    }
+}
+
+/// The beginning of a text from a file, fit for a message.
+fn quoted(text: &str) -> String {
+    format!("{:?}", text.chars().take(64).collect::<String>())
 }
 
 fn fatal_error<T>(line: u64, why: impl Into<String>) -> Result<T, RowError> {

@@ -1,5 +1,8 @@
 //! Scores as people and spreadsheets write them.
 
+use std::fmt;
+use std::str::FromStr;
+
 use clap::ValueEnum;
 use leaderboard_app_state::types::Score;
 
@@ -14,14 +17,31 @@ pub enum DecimalMark {
     Comma,
 }
 
+/// A power of ten by which all scores of a file are multiplied, as its exponent.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Scale(pub(crate) u8);
+
+impl FromStr for Scale {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let found = (0..=9).map(Self).find(|scale| scale.to_string() == text);
+        found.ok_or("must be 1, 10, 100, 1000 and so on, up to 1000000000")
+    }
+}
+
+impl fmt::Display for Scale {
+    fn fmt(&self, to: &mut fmt::Formatter<'_>) -> fmt::Result {
+        10_u32.pow(self.0.into()).fmt(to)
+    }
+}
+
 /// Why a text is not a score.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum NumberError {
     #[error("the score is not a number")]
     NotANumber,
-    #[error(
-        "the score is not a whole number: use a smaller unit, such as thousandths, on the whole board"
-    )]
+    #[error("the score is not a whole number")]
     NotWhole,
     #[error("the score is beyond \u{b1}9007199254740991")]
     TooLarge,
@@ -34,8 +54,43 @@ use NumberError::{Ambiguous, NotANumber, NotWhole, TooLarge};
 
 /// Parses a score. `mark` decides about texts such as `1.234`, which are ambiguous otherwise.
 pub(crate) fn parse(text: &str, mark: Option<DecimalMark>) -> Result<Score, NumberError> {
+    parse_scaled(text, mark, None)
+}
+
+/// Whether a text is a number or a time, even if it is no score.
+pub(crate) fn is_number(text: &str) -> bool {
+    parse(text, None) != Err(NotANumber)
+}
+
+/// The seconds of a time such as `1:23.456` or `1:02:03`, with a point before the fraction.
+fn seconds(time: &str) -> Option<String> {
+    let (clock, fraction) = time.split_once(['.', ',']).unwrap_or((time, ""));
+    let is_digits = |text: &str| text.bytes().all(|byte| byte.is_ascii_digit());
+    let mut seconds = 0;
+    for (at, part) in clock.split(':').enumerate() {
+        let number: u32 = part.parse().ok().filter(|_| at < 3 && is_digits(part))?;
+        if at > 0 && (part.len() != 2 || number >= 60) {
+            return None;
+        }
+        seconds = 60 * seconds + u64::from(number);
+    }
+    is_digits(fraction).then(|| format!("{seconds}.{fraction}"))
+}
+
+/// Parses a score and multiplies it. Without a scale, no time is whole, because it has no unit.
+pub(crate) fn parse_scaled(
+    text: &str,
+    mark: Option<DecimalMark>,
+    scale: Option<Scale>,
+) -> Result<Score, NumberError> {
     let text: String = text.trim().chars().map(fold_to_ascii).collect();
     let (is_negative, digits) = split_sign(text.trim());
+    let time = digits.contains(':').then(|| seconds(digits).ok_or(NotANumber)).transpose()?;
+    let (digits, mark) = match &time {
+        Some(_) if scale.is_none() => return Err(NotWhole),
+        Some(seconds) => (&**seconds, Some(DecimalMark::Point)),
+        None => (digits, mark),
+    };
     let (mantissa, exponent) = match digits.split_once(['e', 'E']) {
         None => (digits, None),
         Some((mantissa, exponent)) => {
@@ -48,7 +103,8 @@ pub(crate) fn parse(text: &str, mark: Option<DecimalMark>) -> Result<Score, Numb
     if digits.is_empty() {
         return Err(NotANumber);
     }
-    let zeros = exponent.unwrap_or(0) - i32::try_from(fraction.len()).map_err(|_| NotANumber)?;
+    let exponent = exponent.unwrap_or(0) + scale.map_or(0, |scale| i32::from(scale.0));
+    let zeros = exponent - i32::try_from(fraction.len()).map_err(|_| NotANumber)?;
     for _ in zeros..0 {
         if digits.pop().is_some_and(|digit| digit != '0') {
             return Err(NotWhole);
@@ -198,6 +254,27 @@ mod tests {
             ("10 points", Err(NotANumber)),
         ] {
             assert_eq!(parse(text, None).map(Score::get), expected, "{text:?}");
+        }
+    }
+
+    #[test]
+    fn scale_multiplies_fractions_and_times_exactly() {
+        for (text, expected) in [
+            ("69", Ok(69_000)),
+            ("0.07", Ok(70)),
+            ("1:23.456", Ok(83_456)),
+            ("-1:23,4", Ok(-83_400)),
+            ("1:02:03", Ok(3_723_000)),
+            ("0.0001", Err(NotWhole)),
+            ("1:23:456", Err(NotANumber)),
+            ("1:60", Err(NotANumber)),
+            ("9007199254741", Err(TooLarge)),
+        ] {
+            assert_eq!(
+                parse_scaled(text, None, Some(Scale(3))).map(Score::get),
+                expected,
+                "{text}"
+            );
         }
     }
 

@@ -5,7 +5,7 @@ use std::io::Read;
 
 use super::number::{self, DecimalMark, NumberError};
 use super::text::{TextReader, decode_utf8};
-use super::{BadRow, Row, RowError, columns, fatal_error};
+use super::{BadRow, Cells, RowError, columns, fatal_error};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum RedisLayout {
@@ -40,11 +40,24 @@ impl RedisLayout {
             .then_some(Self::Piped)
     }
 
+    /// Whether the first names are numbers too, apart from what may be a title, and nothing says
+    /// that scores are among them.
+    pub(crate) fn has_only_numbers(self, head: &[u8]) -> bool {
+        let head = String::from_utf8_lossy(head).to_lowercase();
+        let items = head.split(['\r', '\n']).filter_map(|line| match self {
+            Self::Piped => Some(line.trim()).filter(|line| !line.is_empty()),
+            Self::Terminal => strip_list_numbers(line).map(|item| item.trim_matches('"')),
+        });
+        let names: Vec<&str> = items.step_by(2).take(25).collect();
+        let is_told = head.contains("(double)") || head.contains("withscores");
+        !is_told && names.iter().skip(usize::from(names.len() > 1)).all(|it| number::is_number(it))
+    }
+
     /// The next player and score.
     pub(crate) fn next_row<R: Read>(
         self,
         text: &mut TextReader<R>,
-    ) -> Result<Option<Row>, RowError> {
+    ) -> Result<Option<Cells>, RowError> {
         let Some((line, player, after_gap)) = self.next_item(text)? else { return Ok(None) };
         // An empty line may also separate two outputs.
         if after_gap
@@ -61,13 +74,16 @@ impl RedisLayout {
             );
         };
         let parsed = number::parse(&score, Some(DecimalMark::Point));
-        if parsed == Err(NumberError::NotANumber) && !score.ends_with("inf") {
+        if parsed == Err(NumberError::NotANumber) && !score.trim().ends_with("inf") {
             return fatal_error(
                 at,
                 format!("here should be the score of {player:?}, added by `withscores`"),
             );
         }
-        BadRow { line, player, score, ..BadRow::default() }.validate(parsed)
+        // Redis prints no spaces around a score. If there are some, those around the name are not its own either.
+        let player = if score.trim() == score { player } else { player.trim().to_owned() };
+        let row = BadRow { line, player, score, ..BadRow::default() };
+        Ok(Some(Cells { row, mark: Some(DecimalMark::Point), id: None, is_total: false }))
     }
 
     /// The next player or score, its line, and whether that follows an empty one in a pipe.
@@ -79,7 +95,7 @@ impl RedisLayout {
         while let Some((line, item)) = text.next_line()? {
             match self {
                 Self::Piped if !item.trim().is_empty() => {
-                    return Ok(Some((line, item.trim().to_owned(), after_gap)));
+                    return Ok(Some((line, item, after_gap)));
                 }
                 Self::Piped => after_gap = true,
                 Self::Terminal => {

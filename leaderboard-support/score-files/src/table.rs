@@ -2,19 +2,31 @@
 
 use std::io::Read;
 
-use super::columns::{ColumnError, ColumnSelection, Columns, is_known_column, normalize_name};
-use super::number::{self, DecimalMark, NumberError};
+use super::columns::{
+    ColumnError, ColumnSelection, Columns, is_known_column, is_rank_or_id, list_names,
+    normalize_name,
+};
+use super::formula::unescape;
+use super::number::{self, DecimalMark, NumberError, Scale};
 use super::text::{ITEM_BYTES_MAX, TextReader, decode_utf8};
-use super::{BadRow, Format, Hints, Row, RowError, fatal_error};
+use super::{BadRow, Cells, Format, Hints, RowError, fatal_error};
 
 /// The columns of a file with bad rows.
 pub(crate) const BAD_ROWS_COLUMNS: [&str; 5] = ["line", "reason", "player", "score", "metadata"];
 
+/// What follows `score` in that header, before the scale that the scores still need.
+pub(crate) const SCALED: &str = " to scale by ";
+
+pub(crate) const TOTAL: &str =
+    "it is the total of the rows above; if it is a player, put quotes around the name";
+
 /// How many records are looked at to find the header and the separator.
 const LOOK_AT: usize = 50;
 
-/// The characters with which a spreadsheet begins a formula, also typed in full width.
-pub(crate) const FORMULA: [char; 8] = ['=', '+', '-', '@', '＝', '＋', '－', '＠'];
+/// Whether a name is what a spreadsheet leaves of a long id, such as `7.65E+16`.
+pub(crate) fn is_rounded_id(name: &str) -> bool {
+    name.contains("E+") && number::is_number(name)
+}
 
 /// Whether a row with this name may have the sum of all others.
 pub(crate) fn is_total_label(name: &str) -> bool {
@@ -26,15 +38,17 @@ pub(crate) fn is_total_label(name: &str) -> bool {
 #[derive(Debug)]
 pub(crate) struct Table {
     separator: u8,
-    columns: Columns,
+    pub(crate) columns: Columns,
     /// The line of the header; 0 without one.
     header: u64,
     /// There may be rows up to the header.
     is_guess: bool,
-    decimal_mark: Option<DecimalMark>,
-    /// The number of the scores so far, and their sum.
-    rows: u64,
-    sum: i128,
+    /// The number of columns.
+    width: usize,
+    /// The number of cells of a row, with the empty ones that follow the columns in all rows.
+    padded_width: usize,
+    /// If it is a list of refused rows, the scale of their import.
+    pub(crate) refused_list: Option<Option<Scale>>,
 }
 
 #[derive(Debug, Default)]
@@ -56,11 +70,15 @@ impl Table {
         for (separator, records) in separator_candidates(head, hints) {
             // The most cells of a row above with something in them.
             let mut most = 1;
-            for record in records.iter().filter(|record| !record.is_blank()) {
+            for record in &records {
                 let names: Vec<&str> = record.cells.iter().map(|cell| &*cell.text).collect();
                 // A list of refused rows has its own columns, whatever those of the file were.
-                let none = Hints { decimal_mark: hints.decimal_mark, ..Hints::default() };
-                let hints = if names == BAD_ROWS_COLUMNS { &none } else { hints };
+                if let refused_list @ Some(_) = refused_list(&names) {
+                    let mut columns = Columns::by_position(2, 3);
+                    (columns.metadata, columns.names) = (Some(4), record.texts());
+                    let table = Self::new(separator, columns, record.line, &records, names.len());
+                    return Ok(Some(Self { refused_list, ..table }));
+                }
                 let filled = names.iter().filter(|name| !name.is_empty()).count();
                 let is_by_number = record.column_by_number(hints.player_column.as_ref()).is_some()
                     && record.column_by_number(hints.score_column.as_ref()).is_some();
@@ -69,16 +87,17 @@ impl Table {
                     &ColumnSelection::from_hints(hints),
                 ) {
                     // A title has nothing in the columns with these numbers.
-                    Ok(columns) if is_by_number && !record.has_text(columns) => {}
-                    Ok(columns) => {
+                    Ok(columns) if is_by_number && !record.has_text(&columns) => {}
+                    Ok(mut columns) => {
                         // Numbers of columns fit any row, also the first one with a score.
                         let has_number = record.has_number(columns.score);
                         let is_row =
                             is_by_number && has_number && !is_known_column(names[columns.player]);
                         let header = if is_row { record.line - 1 } else { record.line };
-                        let table = Self::new(separator, columns, header, hints);
+                        columns.names = if is_row { Vec::new() } else { record.texts() };
+                        let table = Self::new(separator, columns, header, &records, names.len());
                         let is_guess = (is_by_number || has_number)
-                            && records.iter().any(|it| it.line <= header && !it.is_blank());
+                            && records.iter().any(|it| it.line <= header);
                         return Ok(Some(Self { is_guess, ..table }));
                     }
                     Err(ColumnError::Ambiguous(why)) => {
@@ -95,90 +114,116 @@ impl Table {
     /// Finds the columns by what is in them: a text and a number. `None` if the text is no table.
     pub(crate) fn without_header(head: &[u8], hints: &Hints) -> Result<Option<Self>, RowError> {
         for (separator, records) in separator_candidates(head, hints) {
-            if let Some(columns) = columns_by_content(&records)? {
-                let header = u64::from(declared_separator(head).is_some());
-                let mut rows = records
-                    .iter()
-                    .filter(|it| it.line > header && !it.is_blank() && it.cells.len() > 1);
-                let above = rows.clone().take_while(|row| !row.has_number(columns.score)).last();
-                if let Some(first) = above.or_else(|| rows.next()) {
-                    check_selected_columns(first, columns, hints)?;
-                }
-                return Ok(Some(Self::new(separator, columns, header, hints)));
+            let mut header = u64::from(declared_separator(head).is_some());
+            let is_row = |it: &&Record| it.line > header && it.cells.len() > 1;
+            let Some(first) = records.iter().find(is_row) else { continue };
+            let names = first.texts();
+            let is_header = names.iter().any(|name| is_known_column(name))
+                && !names.iter().any(|name| number::is_number(name));
+            header = if is_header { first.line } else { header };
+            let rows: Vec<&Record> = records.iter().filter(|it| it.line > header).collect();
+            let Some(mut columns) = columns_by_content(first, &rows)? else { continue };
+            let split = rows.iter().copied().filter(|row| row.cells.len() > 1);
+            let above = split.take_while(|row| !row.has_number(columns.score)).last();
+            check_selected_columns(above.unwrap_or(first), &columns, hints)?;
+            if is_header && hints.score_column.is_none() && is_rank_or_id(&names[columns.score]) {
+                return fatal_error(first.line, list_names(&names));
             }
+            columns.names = if is_header { names } else { Vec::new() };
+            return Ok(Some(Self::new(separator, columns, header, &records, first.cells.len())));
         }
         Ok(None)
     }
 
-    fn new(separator: u8, columns: Columns, header: u64, hints: &Hints) -> Self {
-        let decimal_mark = hints.decimal_mark;
-        Self { separator, columns, header, is_guess: false, decimal_mark, rows: 0, sum: 0 }
+    fn new(separator: u8, columns: Columns, header: u64, records: &[Record], width: usize) -> Self {
+        let rows = records.iter().filter(|it| it.line > header).map(|it| it.cells.len());
+        let padded_width = rows.filter(|cells| *cells > 1).min().unwrap_or_default().max(width);
+        Self {
+            separator,
+            columns,
+            header,
+            is_guess: false,
+            width,
+            padded_width,
+            refused_list: None,
+        }
     }
 
-    /// The line of the header, if it may also be a row.
-    pub(crate) fn guessed_header(&self) -> Option<u64> {
-        self.is_guess.then_some(self.header)
+    pub(crate) fn reading(&self) -> String {
+        let format = match self.separator {
+            b',' => "CSV".to_owned(),
+            b'\t' => "TSV".to_owned(),
+            other => format!("CSV with {:?}", char::from(other)),
+        };
+        let skipped = self.is_guess.then(|| format!(", the rows after line {}", self.header));
+        format!("{format}{}{}", skipped.unwrap_or_default(), self.columns.reading())
     }
 
     /// The next row.
     pub(crate) fn next_row<R: Read>(
-        &mut self,
+        &self,
         text: &mut TextReader<R>,
-    ) -> Result<Option<Row>, RowError> {
-        let record = loop {
+        hints: &Hints,
+    ) -> Result<Option<Cells>, RowError> {
+        let Record { line, cells } = loop {
             let Some(record) = next_record(text, self.separator)? else { return Ok(None) };
             if record.line > self.header && !record.is_blank() {
                 break record;
             }
         };
-        let text_at = |at| record.cells.get(at).map(|cell: &Cell| cell.text.clone());
-        let name = text_at(self.columns.player).unwrap_or_default();
+        let columns = &self.columns;
+        let is_bare = cells.get(columns.player).is_some_and(|name| !name.is_quoted);
+        let cells: Vec<String> = cells.into_iter().map(|cell| cell.text).collect();
+        let text_at = |at| cells.get(at).map(|cell: &String| unescape(cell));
         let row = BadRow {
-            line: record.line,
-            player: unescape_formula(&name),
-            score: text_at(self.columns.score).unwrap_or_default(),
-            metadata: self.columns.metadata.and_then(text_at).filter(|text| !text.is_empty()),
+            line,
+            player: text_at(columns.player).unwrap_or_default(),
+            score: text_at(columns.score).unwrap_or_default(),
+            metadata: columns.metadata.and_then(text_at).filter(|text| !text.is_empty()),
             why: String::new(),
         };
-        let mut score = number::parse(&unescape_formula(&row.score), self.decimal_mark);
-        // A comma that separates cells is not a decimal mark.
-        if score == Err(NumberError::Ambiguous) && self.separator == b',' && row.score.contains(',')
-        {
-            score = number::parse(&row.score, Some(DecimalMark::Point));
+        // With more than two columns, an empty last cell may have been pushed out.
+        let is_shifted = self.width > 2 && cells.len() > self.padded_width;
+        if is_shifted || cells.iter().skip(self.width).any(|cell| !cell.is_empty()) {
+            // No number, so that it does not count unless it is corrected.
+            let score = cells.get(columns.score..).unwrap_or_default().join(" / ");
+            let why = "it has more cells than the table has columns: put quotes around a name or \
+                       a number that contains the separator";
+            return BadRow { score, metadata: None, ..row }.reject(why);
         }
-        if let Ok(score) = score {
-            let is_sum = self.rows > 1 && self.sum == i128::from(score.get());
-            if is_sum && is_total_label(&name) && !record.cells[self.columns.player].is_quoted {
-                return row.reject("it is the total of the rows above; if it is a player, put quotes around the name");
-            }
-            self.rows += 1;
-            self.sum += i128::from(score.get());
+        let name = cells.get(columns.player).filter(|_| is_bare).map_or("", String::as_str);
+        if is_rounded_id(name) {
+            let why = format!("{name} is a long id that a spreadsheet has rounded");
+            return BadRow { player: String::new(), ..row }.reject(&why);
         }
-        row.validate(score)
+        columns.check_rivals(line, &cells)?;
+        // A comma that separates cells is not a decimal mark, unless fractions are expected.
+        let is_thousands = self.separator == b','
+            && hints.scale.is_none_or(|scale| scale.0 == 0)
+            && row.score.contains(',')
+            && number::parse(&row.score, hints.decimal_mark) == Err(NumberError::Ambiguous);
+        let mark = if is_thousands { Some(DecimalMark::Point) } else { hints.decimal_mark };
+        Ok(Some(Cells { row, mark, id: columns.id_in(&cells), is_total: is_total_label(name) }))
     }
 }
 
-/// The name that was meant by a cell: without the quote that keeps a spreadsheet from taking it for
-/// a formula, or the formula that keeps the zeros of `007`.
-fn unescape_formula(cell: &str) -> String {
-    let formula = cell.strip_prefix("=\"").and_then(|text| text.strip_suffix('"'));
-    if let Some(text) = formula {
-        return text.replace("\"\"", "\"");
-    }
-    match cell.strip_prefix('\'') {
-        Some(text) if needs_formula_escape(text) => text.to_owned(),
-        _ => cell.to_owned(),
-    }
-}
-
-/// Whether a cell needs a quote before it to stay text, or has one that would be taken off.
-pub(crate) fn needs_formula_escape(text: &str) -> bool {
-    text.trim_start_matches('\'').starts_with(FORMULA)
+/// If this is the header of a list of refused rows, their scale.
+fn refused_list(names: &[&str]) -> Option<Option<Scale>> {
+    let &[line, reason, player, score, metadata] = names else { return None };
+    let (score, scale) = match score.split_once(SCALED) {
+        Some((score, scale)) => (score, Some(scale.parse().ok()?)),
+        None => (score, None),
+    };
+    ([line, reason, player, score, metadata] == BAD_ROWS_COLUMNS).then_some(scale)
 }
 
 /// The first records for each separator that the file may have.
 fn separator_candidates(head: &[u8], hints: &Hints) -> Vec<(u8, Vec<Record>)> {
     let separators = match declared_separator(head) {
+        _ if hints.separator.is_some() => {
+            let given = hints.separator.iter().flat_map(|it| it.text().bytes());
+            given.filter(|byte| b",;\t|".contains(byte)).collect()
+        }
         Some(separator) => vec![separator],
         None if hints.format == Some(Format::Tsv) => vec![b'\t'],
         None => vec![b',', b';', b'\t', b'|'],
@@ -186,8 +231,7 @@ fn separator_candidates(head: &[u8], hints: &Hints) -> Vec<(u8, Vec<Record>)> {
     let records = |separator| (separator, first_records(head, separator));
     let mut candidates: Vec<_> = separators.into_iter().map(records).collect();
     // Those that split every line come first, a comma after them: others may be in names or numbers.
-    let splits_all =
-        |records: &[Record]| records.iter().all(|it| it.is_blank() || it.cells.len() > 1);
+    let splits_all = |records: &[Record]| records.iter().all(|it| it.cells.len() > 1);
     candidates.sort_by_key(|(separator, records)| *separator == b',' || !splits_all(records));
     candidates
 }
@@ -200,11 +244,7 @@ fn declared_separator(head: &[u8]) -> Option<u8> {
 }
 
 /// The columns of a table without a header: one with texts, and one with numbers.
-fn columns_by_content(records: &[Record]) -> Result<Option<Columns>, RowError> {
-    let Some(first) = records.iter().find(|record| record.cells.len() > 1) else {
-        return Ok(None);
-    };
-    let rows: Vec<&Record> = records.iter().filter(|record| !record.is_blank()).collect();
+fn columns_by_content(first: &Record, rows: &[&Record]) -> Result<Option<Columns>, RowError> {
     let used = (0..first.cells.len()).filter(|at| {
         rows.iter().any(|row| row.cells.get(*at).is_some_and(|it| !it.text.is_empty()))
     });
@@ -212,19 +252,18 @@ fn columns_by_content(records: &[Record]) -> Result<Option<Columns>, RowError> {
         |at: &usize| 2 * rows.iter().filter(|row| row.has_number(*at)).count() > rows.len();
     let (numbers, texts): (Vec<usize>, Vec<usize>) = used.partition(is_number);
     match (&*texts, &*numbers) {
-        (&[player], &[score]) => Ok(Some(Columns { player, score, metadata: None })),
+        (&[player], &[score]) => Ok(Some(Columns::by_position(player, score))),
         (_, []) => Ok(None),
-        _ => fatal_error(
-            first.line,
-            format!("the columns with the player and the score are not found: {CHOOSE}"),
-        ),
+        _ => fatal_error(first.line, list_names(&first.texts())),
     }
 }
 
-const CHOOSE: &str = "choose them by name or number, as in --player-column 1 --score-column 2";
-
 /// Refuses columns that were found by what is in them, if the user has chosen others.
-fn check_selected_columns(first: &Record, columns: Columns, hints: &Hints) -> Result<(), RowError> {
+fn check_selected_columns(
+    first: &Record,
+    columns: &Columns,
+    hints: &Hints,
+) -> Result<(), RowError> {
     let is_header = !first.has_number(columns.score);
     let choices = [(&hints.player_column, columns.player), (&hints.score_column, columns.score)];
     for (wanted, at) in choices {
@@ -238,13 +277,18 @@ fn check_selected_columns(first: &Record, columns: Columns, hints: &Hints) -> Re
             Err(_) => !is_header || has_name(),
         };
         if !is_it {
-            return fatal_error(first.line, format!("there is no column {wanted:?}: {CHOOSE}"));
+            let why = format!("there is no column {wanted:?}, so {}", list_names(&first.texts()));
+            return fatal_error(first.line, why);
         }
     }
     Ok(())
 }
 
 impl Record {
+    fn texts(&self) -> Vec<String> {
+        self.cells.iter().map(|cell| cell.text.clone()).collect()
+    }
+
     /// Whether there is nothing in it but lines, as of a Markdown table.
     fn is_blank(&self) -> bool {
         let is_line = |cell: &Cell| cell.text.chars().all(|c| "-:=`".contains(c));
@@ -252,7 +296,7 @@ impl Record {
     }
 
     /// Whether there is something in the columns of the player and the score.
-    fn has_text(&self, columns: Columns) -> bool {
+    fn has_text(&self, columns: &Columns) -> bool {
         [columns.player, columns.score].iter().all(|at| !self.cells[*at].text.is_empty())
     }
 
@@ -265,7 +309,7 @@ impl Record {
     /// The cells, as names of columns. A column that was chosen by its number is called like that; other cells
     /// are not, but a header may have numbers as names, such as years.
     fn column_names(&self, hints: &Hints, may_be_header: bool) -> Vec<String> {
-        let mut names: Vec<String> = self.cells.iter().map(|cell| cell.text.clone()).collect();
+        let mut names = self.texts();
         for chosen in [&hints.player_column, &hints.score_column].into_iter().flatten() {
             let number = self.column_by_number(Some(chosen));
             let is_year = may_be_header && chosen.len() == 4;
@@ -284,15 +328,16 @@ impl Record {
     }
 
     fn has_number(&self, at: usize) -> bool {
-        let number = self.cells.get(at).map(|cell| number::parse(&cell.text, None));
-        number.is_some_and(|number| number != Err(NumberError::NotANumber))
+        self.cells.get(at).is_some_and(|cell| number::is_number(&cell.text))
     }
 }
 
+/// The first records that are not blank.
 fn first_records(head: &[u8], separator: u8) -> Vec<Record> {
     let Ok(mut text) = TextReader::open(head, Some("utf-8")) else { return Vec::new() };
     // The last record may be cut off, and what cannot be read is told later.
-    std::iter::from_fn(|| next_record(&mut text, separator).ok()?).take(LOOK_AT).collect()
+    let records = std::iter::from_fn(|| next_record(&mut text, separator).ok()?);
+    records.filter(|record| !record.is_blank()).take(LOOK_AT).collect()
 }
 
 /// Reads the cells of a record, which may have line breaks in quotes.

@@ -1,5 +1,7 @@
 //! Each format in the forms in which people have it.
 
+use std::io::Cursor;
+
 use proptest::prelude::*;
 
 use super::*;
@@ -7,7 +9,7 @@ use super::*;
 /// The players and scores of a file, and the lines and reasons of what is not taken.
 fn read_with(file: impl AsRef<[u8]>, hints: Hints) -> (Vec<(String, i64)>, Vec<String>) {
     let (mut rows, mut faults) = (Vec::new(), Vec::new());
-    match Reader::open(file.as_ref(), hints) {
+    match Reader::open(Cursor::new(file.as_ref()), hints) {
         Err(fault) => faults.push(fault.to_string()),
         Ok(reader) => {
             for row in reader {
@@ -133,7 +135,7 @@ fn json_parses_in_every_layout() {
     ));
     assert_expected_rows("[\"alice\",12500000]\n[\"zoë\",-3]\n[\"Smith, J\",42]");
     let (good, faults) = read(format!("[{}]\n{}", rows[0], rows[1]));
-    assert!(good.len() == 1 && faults[0].contains("outside of the list"), "{faults:?}");
+    assert!(good.is_empty() && faults[0].contains("several places"), "{faults:?}");
 }
 
 #[test]
@@ -151,11 +153,12 @@ fn redis_output_parses_in_pipe_and_terminal_form() {
     let (rows, faults) = read("alice\n1\nbob\n2\nzoë\n");
     assert_eq!((rows.len(), faults.len()), (2, 1));
     assert!(faults[0].contains("missing"), "{faults:?}");
-    assert!(read("alice\n1.5\nbob\n2\n").1[0].contains("not a whole number"));
+    assert!(read("alice\n1.5\nbob\n2\n").1[0].contains("--scale"));
     let (rows, faults) = read("7\n10\n\nbob\n20\n\n\n");
     assert_eq!((rows.len(), faults.len()), (2, 0), "an empty line between two outputs: {faults:?}");
     for number in ["20", "1.5"] {
-        let (rows, faults) = read(format!("7\n10\n\n{number}\n8\n30\n"));
+        let (rows, faults) =
+            read_with(format!("7\n10\n\n{number}\n8\n30\n"), options("format=redis"));
         assert_eq!(rows, [("7".to_owned(), 10)], "this may be a player or a score: {number}");
         assert!(faults[0].contains("a player without a name"), "{faults:?}");
     }
@@ -163,7 +166,8 @@ fn redis_output_parses_in_pipe_and_terminal_form() {
 
 #[test]
 fn bad_rows_are_skipped_and_reported_by_line() {
-    let file = "player,score\nalice,10\n,5\nbob,\nbob,many\nbob,1.5\n\"a\nb\",1\nbob,7\nTotal,23\n";
+    let file =
+        "player,score\nalice,10\n,5\nbob,\nbob,many\nbob,1e99\n\"a\nb\",1\nbob,7\nTotal,23\n";
     let (rows, faults) = read(file);
     assert_eq!(rows, [("alice".to_owned(), 10), ("bob".to_owned(), 7)]);
     let lines: Vec<&str> = faults.iter().map(|fault| fault.split(':').next().unwrap()).collect();
@@ -174,7 +178,7 @@ fn bad_rows_are_skipped_and_reported_by_line() {
 fn ambiguous_file_is_rejected_with_hint() {
     for (file, line, option) in [
         ("player;score\na;1.234\nb;1\n", "line 2: ", "--decimal-mark"),
-        ("user,name,score\na,b,1\n", "line 1: ", "--player-column 1"),
+        ("user,name,score\na,b,1\n", "line 1: ", "--player-column \"user\""),
         ("score\n5\n6\n7\n", "line 1: ", "no columns with players"),
         ("1,2\n3,4\n", "line 1: ", "--player-column 1 --score-column 2"),
         ("player,score\n\"a,1\nb,2\n", "line 2: ", "quotation mark"),
@@ -224,9 +228,9 @@ fn column_numbers_are_not_matched_against_data_rows() {
     let by_number = |file: &str| {
         let [player_column, score_column] = [Some("1".to_owned()), Some("2".to_owned())];
         let hints = Hints { player_column, score_column, ..Hints::default() };
-        Reader::open(file.as_bytes(), hints).ok().unwrap().guessed_header()
+        Survey::of(Cursor::new(file), hints, drop).unwrap().reading.contains("after line 1")
     };
-    assert_eq!([by_number("a,slow\nb,3\n"), by_number("a,12\nb,3\n")], [Some(1), None]);
+    assert_eq!([by_number("a,slow\nb,3\n"), by_number("a,12\nb,3\n")], [true, false]);
 }
 
 /// Another column with numbers must not take the place of the one that was asked for.
@@ -269,6 +273,187 @@ fn metadata_array_is_not_mistaken_for_rows() {
     }
 }
 
+/// Hints from words such as `scale=1000`.
+fn options(words: &str) -> Hints {
+    let mut hints = Hints::default();
+    for (name, value) in words.split(' ').filter_map(|word| word.split_once('=')) {
+        match name {
+            "format" => hints.format = Format::from_str(value, false).ok(),
+            "separator" => hints.separator = Separator::from_str(value, false).ok(),
+            "scale" => hints.scale = value.parse().ok(),
+            "list" => hints.list = Some(value.to_owned()),
+            "player" => hints.player_column = Some(value.to_owned()),
+            _ => hints.score_column = Some(value.to_owned()),
+        }
+    }
+    hints
+}
+
+/// The rows as `ada=41 bo=9 !3`, where line 3 is refused; or the question.
+fn outcome(file: &str, words: &str) -> Result<String, String> {
+    let mut rows = Vec::new();
+    let survey =
+        Survey::of(Cursor::new(file), options(words), |row| {
+            rows.push(row.map_or_else(
+                |it| format!("!{}", it.line),
+                |it| format!("{}={}", it.player, it.score),
+            ));
+        });
+    survey.map(|_| rows.join(" ")).map_err(|stop| stop.to_string())
+}
+
+#[test]
+fn file_with_two_readings_names_the_option_that_decides() {
+    let mut wrong = Vec::new();
+    for (file, asked, answer, rows) in [
+        (
+            "Driver,Team,Points\nAda Quill,Red,25\nBo Tern,Red,18\n",
+            "--player-column \"Driver\"",
+            "player=Driver",
+            "Ada Quill=25 Bo Tern=18",
+        ),
+        (
+            "Name,Elo,Wins\nada,2100,3\nbo,1900,40\n",
+            "--score-column \"Elo\"",
+            "score=Elo",
+            "ada=2100 bo=1900",
+        ),
+        ("Name,Rank\nada,1\n", "\"Name\", \"Rank\"", "score=Rank", "ada=1"),
+        (
+            "id,name,score\n17,Sam,41\n23,Sam,9\n",
+            "--player-column \"id\"",
+            "player=id",
+            "17=41 23=9",
+        ),
+        ("900\n700\n400\n100\n", "--format redis", "format=redis", "900=700 400=100"),
+        ("1) \"900\"\n2) \"700\"\n", "--format redis", "format=redis", "900=700"),
+        ("name,time\nada,61.25\nbo,69\n", "--scale 1000", "scale=1000", "ada=61250 bo=69000"),
+        ("name,time\nbo,69\nada,61.25\n", "--scale 1 ", "scale=1", "bo=69 !3"),
+        ("name,time\nada,1:23.456\nbo,1:25.010\n", "--scale", "scale=1000", "ada=83456 bo=85010"),
+        ("ada: 1:23.4\n", "--scale", "scale=10", "ada=834"),
+        ("ada 1:23\n", "--separator", "separator=space scale=1", "ada=83"),
+        ("ada: 12,500,000\n", "--separator colon", "separator=colon", "ada=12500000"),
+        ("bo 9\nada 3 41\n", "--separator space", "separator=space", "bo=9 ada 3=41"),
+        ("41 ada\n9 bo\n", "--score-column", "score=1", "ada=41 bo=9"),
+        (
+            r#"{"easy":[{"name":"ada","score":17}],"hard":[{"name":"bo","score":40}]}"#,
+            "--list \"hard\"",
+            "list=hard",
+            "bo=40",
+        ),
+        (
+            r#"[{"level":1,"top":[["ada",17]]},{"level":2,"top":[["bo",40]]}]"#,
+            "--list \"2.top\"",
+            "list=2.top",
+            "bo=40",
+        ),
+        (r#"{"easy":{"ada":17},"hard":{"bo":40}}"#, "--list \"easy\"", "list=easy", "ada=17"),
+        (
+            r#"{"name":"Week","total":1,"top":[{"name":"ada","score":4}]}"#,
+            "--list \"top\"",
+            "list=top",
+            "ada=4",
+        ),
+        (
+            r#"{"a":{"name":"Sam","score":4},"b":{"name":"Sam","score":9}}"#,
+            "--player-column \"key\"",
+            "player=key",
+            "a=4 b=9",
+        ),
+        (
+            r#"{"members":{"17":{"name":"ada","stars":4,"days":{"1":5}}}}"#,
+            "\"stars\"",
+            "score=stars",
+            "ada=4",
+        ),
+        (
+            r#"[{"name":"ada","elo":2100,"wins":3}]"#,
+            "--score-column \"elo\"",
+            "score=elo",
+            "ada=2100",
+        ),
+        (r#"[{"who":{"name":"ada"},"score":4}]"#, "\"who\"", "player=who.name", "ada=4"),
+        ("[[41,17]]", "--player-column", "player=2 score=1", "17=41"),
+    ] {
+        let (question, answered) = (outcome(file, ""), outcome(file, answer));
+        if !question.as_ref().is_err_and(|it| it.contains(asked)) || answered.as_deref() != Ok(rows)
+        {
+            wrong.push(format!("{file}: {question:?}, {answered:?}"));
+        }
+    }
+    assert!(wrong.is_empty(), "{wrong:#?}");
+}
+
+#[test]
+fn file_with_one_reading_needs_no_option() {
+    let mut wrong = Vec::new();
+    for (file, rows) in [
+        ("ada:41\nbo:9\n", "ada=41 bo=9"),
+        ("Ada Quill: 41\nbo : -9\n", "Ada Quill=41 bo=-9"),
+        ("Ada Quill   41\nbo 9\n", "Ada Quill=41 bo=9"),
+        ("ada - 41\nbo - 9\n", "ada=41 bo=9"),
+        ("ada = 41\n", "ada=41"),
+        ("Name,Highscores\nada,41\n", "ada=41"),
+        ("Name,Laps\nada,41\n", "ada=41"),
+        ("Rank,Name,Time\n1,ada,41\n", "ada=41"),
+        ("player,score\nada,12,500\nbo,900,\n", "!2 bo=900"),
+        ("player,score,note\nada,12,500,\nbo,900,\n", "!2 bo=900"),
+        ("player,score\nada,x\nbo,9\nTotal,50\n", "!2 bo=9 !4"),
+        ("player,score\n7.65E+016,2\n007,3\n", "!2 007=3"),
+        ("[TSM]Bob\n30\nbob \n2\nbob\n1\n", "[TSM]Bob=30 bob =2 bob=1"),
+        ("[1]\n30\nbo\n9\n", "[1]=30 bo=9"),
+        ("{x}Bob,30\n", "{x}Bob=30"),
+        ("[EU] Season 4\nname,score\nada,41\n", "ada=41"),
+        (r#"{"data":{"Leaderboard":[{"DisplayName":"ada","StatValue":41}]}}"#, "ada=41"),
+        (r#"{"paging":{"page":1,"total":1},"top":[{"name":"ada","score":41}]}"#, "ada=41"),
+        (r#"{"ada":41,"bo":9}"#, "ada=41 bo=9"),
+        (r#"{"version":2,"scores":{"ada":41}}"#, "ada=41"),
+        (r#"{"ada":{"score":41},"bo":{"score":9}}"#, "ada=41 bo=9"),
+        (
+            r#"{"members":{"17":{"name":"ada","score":41},"23":{"name":"bo","score":9}}}"#,
+            "ada=41 bo=9",
+        ),
+        (
+            "{\"name\":\"ada\",\"score\":4100,\"badges\":[{\"name\":\"first blood\",\"points\":10}]}\n{\"name\":\"bo\",\"score\":900,\"badges\":[]}",
+            "ada=4100 bo=900",
+        ),
+        (r#"[{"id":7,"name":null,"score":41},{"id":8,"name":null,"score":9}]"#, "!1 !1"),
+        (r#"[{"id":7,"name":"ada","score":41},{"id":8,"score":9}]"#, "ada=41 !1"),
+        (r#"[[41,"ada"]]"#, "ada=41"),
+    ] {
+        let read = outcome(file, "");
+        if read.as_deref() != Ok(rows) {
+            wrong.push(format!("{file}: {read:?}"));
+        }
+    }
+    assert!(wrong.is_empty(), "{wrong:#?}");
+    let members: String =
+        (0..5000).map(|n| format!(r#""{n}":{{"name":"p{n}","score":1}},"#)).collect();
+    assert!(outcome(&format!(r#"{{"members":{{{members}}}}}"#), "").unwrap().ends_with("p4999=1"));
+}
+
+#[test]
+fn scaled_file_never_mixes_units() {
+    let stop = |file| outcome(file, "scale=1000").unwrap_err();
+    assert!(stop("name,time\nada,1:23.456\nbo,85010\n").contains("another unit"));
+    assert!(stop("name,time\nada,61.2555\n").contains("too many decimals"));
+    let list = bad_rows_header("1000".parse().ok()) + "2,why,bo,69,\n";
+    assert_eq!(outcome(&list, "").unwrap(), "bo=69000");
+    assert!(outcome(&list, "scale=10").unwrap_err().contains("another --scale"));
+}
+
+#[test]
+fn written_cell_is_no_formula_with_any_separator() {
+    let mut file = Vec::new();
+    let mut writer = Writer::new(Format::Csv, true, &mut file);
+    writer.write_row("x;=1+1;", Score::default(), Some(r#"{"a":"|@b, +c =d"}"#), &mut file);
+    BadRow { score: "=1+1".to_owned(), ..BadRow::default() }.write_csv(&mut file);
+    let file = String::from_utf8(file).unwrap();
+    for cell in file.split([',', ';', '|', ' ']) {
+        assert!(!cell.trim_start_matches('"').starts_with(['=', '+', '@']), "{file}");
+    }
+}
+
 /// With quadratic time, each of these files takes minutes.
 #[test]
 fn pathological_files_parse_in_linear_time() {
@@ -278,7 +463,7 @@ fn pathological_files_parse_in_linear_time() {
     for name in ["a".repeat(16_000), "0".repeat(16_000) + "1"] {
         let hints = Hints { player_column: Some(name), ..Hints::default() };
         assert_eq!(read_with(&commas, hints.clone()).1.len(), 1);
-        assert_eq!(read_with("{}\n".repeat(50_000), hints).1.len(), 50_000);
+        assert_eq!(read_with("{}\n".repeat(50_000), hints).1.len(), 50_001);
     }
 }
 
@@ -288,12 +473,13 @@ proptest! {
     fn exported_rows_round_trip(
         rows in prop::collection::vec(
             (
-                "[-=+@'\"a ,;|\t1eë＝]{1,6}|total|Sum|player|\\PC{1,9}",
+                "[-=+@'\"a ,;|\t1eë＝]{1,6}|total|Sum|player|1E\\+16|\\PC{1,9}",
                 -20_i64..20,
-                prop::option::of(r#"(\{"a":"[a,\[]{0,3}"\}|-1|"x ")"#),
+                prop::option::of(r#"(\{"a":"[-a,;=' \[]{0,4}"\}|-1|"x "|\[\[1,-2\]\])"#),
             ),
             0..9,
         ),
+        for_spreadsheet: bool,
     ) {
         let rows: Vec<_> = rows
             .into_iter()
@@ -301,7 +487,9 @@ proptest! {
             .collect();
         for format in [Format::Csv, Format::Tsv, Format::Json, Format::Jsonl] {
             let mut file = Vec::new();
-            let mut writer = Writer::new(format, true, &mut file);
+            let is_table = matches!(format, Format::Csv | Format::Tsv);
+            let begin = if for_spreadsheet && is_table { Writer::for_spreadsheet } else { Writer::new };
+            let mut writer = begin(format, true, &mut file);
             for (player, score, metadata) in &rows {
                 let score = Score::new(*score).unwrap();
                 writer.write_row(player, score, metadata.as_deref(), &mut file);
@@ -310,7 +498,12 @@ proptest! {
             if file.is_empty() {
                 continue;
             }
-            let read: Result<Vec<Row>, RowError> = Reader::open(&file[..], Hints::default()).unwrap().collect();
+            let mut counter = RowCounter::new(format);
+            counter.add(&file[..file.len() - 1]);
+            prop_assert!(!counter.is_complete(rows.len() as u64));
+            counter.add(b"\n");
+            prop_assert!(counter.is_complete(rows.len() as u64));
+            let read: Result<Vec<Row>, RowError> = Reader::open(Cursor::new(&file), Hints::default()).unwrap().collect();
             let read = read.map_err(|fault| TestCaseError::fail(format!("{fault}")))?;
             let read: Vec<_> =
                 read.into_iter().map(|row| (row.player, row.score.get(), row.metadata)).collect();

@@ -1,14 +1,12 @@
 //! The text of a file: UTF-8, whatever its encoding was, in lines.
 
-use std::io::{self, Read};
+use std::io::{self, Read, Seek};
 
 use encoding_rs::{CoderResult, Decoder, Encoding, UTF_8, UTF_16BE, UTF_16LE};
 
 use super::{RowError, fatal_error};
 
-/// How much of the text is looked at to find out the format.
-const HEAD_BYTES: usize = 64 << 10;
-/// The longest line, and the longest JSON value.
+/// The longest line, and the longest JSON value; also what is looked at to find out the format.
 pub(crate) const ITEM_BYTES_MAX: usize = 64 << 10;
 const PIECE_BYTES: usize = 16 << 10;
 
@@ -60,8 +58,23 @@ impl<R: Read> TextReader<R> {
         let decoder = (encoding != UTF_8).then(|| encoding.new_decoder_without_bom_handling());
         let mut text = Self { from, decoder, ready: Vec::new(), at: 0, is_over: false, line: 1 };
         text.decode_chunk(&first[mark..], false);
-        while text.buffered().len() < HEAD_BYTES && text.read_more()? {}
+        text.look_ahead()?;
         Ok(text)
+    }
+
+    /// Begins the file anew.
+    pub(crate) fn rewind(mut self, encoding: Option<&str>) -> Result<Self, RowError>
+    where
+        R: Seek,
+    {
+        self.from.rewind()?;
+        Self::open(self.from, encoding)
+    }
+
+    /// The next [`ITEM_BYTES_MAX`] bytes or more, or all that are left.
+    pub(crate) fn look_ahead(&mut self) -> io::Result<&[u8]> {
+        while self.buffered().len() < ITEM_BYTES_MAX && self.read_more()? {}
+        Ok(self.buffered())
     }
 
     /// The beginning of what has not been taken.

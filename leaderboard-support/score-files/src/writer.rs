@@ -5,14 +5,19 @@ use std::io::Write as _;
 use leaderboard_app_state::types::Score;
 use serde_json::json;
 
-use super::table::{BAD_ROWS_COLUMNS, is_total_label, needs_formula_escape};
-use super::{BadRow, Format};
+use super::formula::escape;
+use super::table::{BAD_ROWS_COLUMNS, SCALED, TOTAL, is_rounded_id, is_total_label};
+use super::{BadRow, Format, Scale};
+
+/// Tells a spreadsheet that a file is UTF-8: otherwise it would read other letters, and save those.
+const BYTE_ORDER_MARK: &str = "\u{feff}";
 
 /// Writes the rows of one file into buffers.
 pub struct Writer {
     format: Format,
     /// Whether the table has a column with metadata.
     has_metadata: bool,
+    is_for_spreadsheet: bool,
     rows: u64,
 }
 
@@ -29,7 +34,13 @@ impl Writer {
             Format::Json => to.push(b'['),
             Format::Jsonl => {}
         }
-        Self { format, has_metadata, rows: 0 }
+        Self { format, has_metadata, is_for_spreadsheet: false, rows: 0 }
+    }
+
+    /// Begins a table in which a spreadsheet keeps accents, and names such as `007`.
+    pub fn for_spreadsheet(format: Format, has_metadata: bool, to: &mut Vec<u8>) -> Self {
+        to.extend_from_slice(BYTE_ORDER_MARK.as_bytes());
+        Self { is_for_spreadsheet: true, ..Self::new(format, has_metadata, to) }
     }
 
     pub fn write_row(
@@ -42,11 +53,11 @@ impl Writer {
         match self.format {
             Format::Csv | Format::Tsv | Format::Redis => {
                 let separator = separator(self.format);
-                put_name(player, separator, to);
+                put_name(player, self.is_for_spreadsheet, to);
                 to.extend_from_slice(format!("{separator}{score}").as_bytes());
                 if self.has_metadata {
                     to.extend_from_slice(separator.as_bytes());
-                    put_cell(metadata.unwrap_or_default(), separator, to);
+                    put_value(metadata.unwrap_or_default(), to);
                 }
             }
             Format::Json | Format::Jsonl => {
@@ -77,22 +88,59 @@ impl Writer {
     }
 }
 
-/// The header of a file with bad rows. The mark in front tells Excel that the file is UTF-8:
-/// otherwise it would read other letters, and save those.
-pub fn bad_rows_header() -> String {
-    format!("\u{feff}{}\n", BAD_ROWS_COLUMNS.join(","))
+/// Counts the complete rows of an export as its pieces arrive.
+#[derive(Debug)]
+pub struct RowCounter {
+    format: Format,
+    lines: u64,
+    is_quoted: bool,
+}
+
+impl RowCounter {
+    pub const fn new(format: Format) -> Self {
+        Self { format, lines: 0, is_quoted: false }
+    }
+
+    pub fn add(&mut self, piece: &[u8]) {
+        let is_table = !matches!(self.format, Format::Json | Format::Jsonl);
+        for byte in piece {
+            self.is_quoted ^= is_table && *byte == b'"';
+            self.lines += u64::from(*byte == b'\n' && !self.is_quoted);
+        }
+    }
+
+    /// Whether the file has come to its end, if it has so many rows.
+    pub const fn is_complete(&self, rows: u64) -> bool {
+        let around = match self.format {
+            Format::Jsonl => 0,
+            Format::Json => 2,
+            Format::Csv | Format::Tsv | Format::Redis => 1,
+        };
+        self.lines >= rows.saturating_add(around)
+    }
+}
+
+/// The header of a file with bad rows. It has the scale, so that they come in the unit of the others.
+pub fn bad_rows_header(scale: Option<Scale>) -> String {
+    let [line, reason, player, score, metadata] = BAD_ROWS_COLUMNS;
+    let scale = scale.map(|scale| format!("{SCALED}{scale}")).unwrap_or_default();
+    format!("{BYTE_ORDER_MARK}{line},{reason},{player},{score}{scale},{metadata}\n")
 }
 
 impl BadRow {
     /// The row for a file that can be corrected and imported.
     pub fn write_csv(&self, to: &mut Vec<u8>) {
         to.extend_from_slice(format!("{},", self.line).as_bytes());
-        put_cell(&self.why, ",", to);
+        put_value(&self.why, to);
         to.push(b',');
-        put_name(&self.player, ",", to);
+        if self.why == TOTAL {
+            to.extend_from_slice(self.player.as_bytes()); // Quotes would make it a player.
+        } else {
+            put_name(&self.player, true, to);
+        }
         for cell in [&*self.score, self.metadata.as_deref().unwrap_or_default()] {
             to.push(b',');
-            put_cell(cell, ",", to);
+            put_value(cell, to);
         }
         to.push(b'\n');
     }
@@ -105,27 +153,36 @@ const fn separator(format: Format) -> &'static str {
     }
 }
 
-/// Writes a name so that a spreadsheet does not take it for a formula.
-fn put_name(name: &str, separator: &str, to: &mut Vec<u8>) {
-    let quoted;
-    let mut name = name;
-    if needs_formula_escape(name) {
-        quoted = format!("'{name}");
-        name = &quoted;
-    }
-    if is_total_label(name) {
-        to.extend_from_slice(format!("\"{name}\"").as_bytes());
+/// Writes a name so that a spreadsheet does not take it for a formula; `as_text`, not for a number,
+/// a date or a truth value either.
+fn put_name(name: &str, as_text: bool, to: &mut Vec<u8>) {
+    let escaped = escape(name);
+    let is_value = name.contains(|c: char| c.is_ascii_digit())
+        || ["true", "false"].iter().any(|word| name.eq_ignore_ascii_case(word));
+    if as_text && is_value && escaped == name && !name.contains('"') {
+        put_cell(&format!("=\"{name}\""), name.contains(SEPARATORS), to);
     } else {
-        put_cell(name, separator, to);
+        put_cell(&escaped, needs_quotes(name) || is_total_label(name) || is_rounded_id(name), to);
     }
 }
 
-fn put_cell(cell: &str, separator: &str, to: &mut Vec<u8>) {
-    let is_plain =
-        !cell.contains(['"', '\r', '\n']) && !cell.contains(separator) && cell.trim() == cell;
-    if is_plain {
-        to.extend_from_slice(cell.as_bytes());
-    } else {
+/// Writes any other cell. A negative number is no formula.
+fn put_value(cell: &str, to: &mut Vec<u8>) {
+    let cell = if cell.parse::<f64>().is_ok_and(f64::is_finite) { cell } else { &escape(cell) };
+    put_cell(cell, needs_quotes(cell), to);
+}
+
+/// What a spreadsheet may take for the separator, whichever the file has.
+const SEPARATORS: [char; 3] = [',', ';', '\t'];
+
+fn needs_quotes(cell: &str) -> bool {
+    cell.contains(['"', '\r', '\n']) || cell.contains(SEPARATORS) || cell.trim() != cell
+}
+
+fn put_cell(cell: &str, is_quoted: bool, to: &mut Vec<u8>) {
+    if is_quoted {
         to.extend_from_slice(format!("\"{}\"", cell.replace('"', "\"\"")).as_bytes());
+    } else {
+        to.extend_from_slice(cell.as_bytes());
     }
 }

@@ -132,7 +132,7 @@ impl Client {
         path: &str,
         last_event_id: Option<&str>,
         limit: Duration,
-    ) -> Result<Incoming, RequestError> {
+    ) -> Result<Response<Incoming>, RequestError> {
         let mut request = Request::builder().header("request-timeout", timeout_header(limit));
         if let Some(id) = last_event_id {
             request = request.header("last-event-id", id);
@@ -140,7 +140,7 @@ impl Client {
         let opening = async {
             let answer = self.send(endpoint, path, request, Bytes::new()).await?;
             if answer.status() == StatusCode::OK {
-                return Ok(answer.into_body());
+                return Ok(answer);
             }
             let said: Value = parse_response(&read_response(answer).await?)?;
             Err(RequestError::Broken(format!("it sent something else: {said}")))

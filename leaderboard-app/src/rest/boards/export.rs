@@ -7,6 +7,7 @@ use clap::ValueEnum;
 use http::HeaderValue;
 use http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
 use leaderboard_app_http::body::{Request, Response};
+use leaderboard_app_http::headers::EXPORT_ROWS;
 use leaderboard_app_http::openapi::Document;
 use leaderboard_app_http::routes;
 use leaderboard_app_score_files::{Format, Writer};
@@ -31,10 +32,18 @@ const PIECE_BYTES: usize = 64 << 10;
 /// Sends the ranking as it is now. Later changes do not affect the file, and do not wait for it.
 pub(super) async fn export(api: Arc<Api>, request: Request) -> Result<Response, Problem> {
     let board = path::board(&request)?;
-    let mut params = Params::from_query(request.uri().query(), &["format", "season", PARAMETER])?;
+    let allowed = &["format", "spreadsheet", "season", PARAMETER];
+    let mut params = Params::from_query(request.uri().query(), allowed)?;
     let looking = RankingQuery::from_request(&request, &mut params, api.request_timeout)?;
     let format = enum_param(&mut params, "format")?.unwrap_or(Format::Csv);
+    let for_spreadsheet = flag(&mut params, "spreadsheet")?;
     let (media_type, extension) = match format {
+        Format::Json | Format::Jsonl if for_spreadsheet => {
+            return Err(Problem::client_error(
+                Code::WrongType,
+                "`spreadsheet` is for csv and tsv.",
+            ));
+        }
         Format::Csv => ("text/csv; charset=utf-8", "csv"),
         Format::Tsv => ("text/tab-separated-values; charset=utf-8", "tsv"),
         Format::Json => ("application/json", "json"),
@@ -47,24 +56,35 @@ pub(super) async fn export(api: Arc<Api>, request: Request) -> Result<Response, 
     let slot = DownloadPermit::acquire(&api, &api.exports, EXPORTS_MAX, "exports")?;
     let file = |view: RankingView<'_>| {
         let scores = view.scores.capture();
-        let body = slot.stream_body(move |to| write(&scores.into_lines(), format, to));
+        let body =
+            slot.stream_body(move |to| write(&scores.into_lines(), format, for_spreadsheet, to));
         let name = view.season.map(|season| format!("-{season}")).unwrap_or_default();
         let name = format!("{}{name}.{extension}", view.board.id());
+        // `curl -OJ` knows only the plain name.
+        let plain = name.replace(|c: char| !c.is_ascii_alphanumeric() && !"-.".contains(c), "_");
         let name = utf8_percent_encode(&name, NON_ALPHANUMERIC);
-        let name = HeaderValue::try_from(format!("attachment; filename*=UTF-8''{name}"));
+        let name = format!("attachment; filename=\"{plain}\"; filename*=UTF-8''{name}");
+        let name = HeaderValue::try_from(name);
         let mut response = Response::new(body);
         let headers = response.headers_mut();
         headers.insert(CONTENT_TYPE, HeaderValue::from_static(media_type));
         headers.insert(CONTENT_DISPOSITION, name.expect("it is percent-encoded"));
+        headers.insert(EXPORT_ROWS, view.scores.len().into());
         Ok(response)
     };
     looking.respond(&api, &board, file).await
 }
 
-fn write(lines: &Lines, format: Format, to: &mut dyn Write) -> io::Result<()> {
+fn write(
+    lines: &Lines,
+    format: Format,
+    for_spreadsheet: bool,
+    to: &mut dyn Write,
+) -> io::Result<()> {
     let mut piece = Vec::with_capacity(PIECE_BYTES + 1024);
     let has_metadata = lines.iter().any(|(.., metadata)| metadata.is_some());
-    let mut writer = Writer::new(format, has_metadata, &mut piece);
+    let begin = if for_spreadsheet { Writer::for_spreadsheet } else { Writer::new };
+    let mut writer = begin(format, has_metadata, &mut piece);
     for (player, score, metadata) in lines.iter() {
         writer.write_row(player, score, metadata, &mut piece);
         if piece.len() >= PIECE_BYTES {
@@ -74,6 +94,13 @@ fn write(lines: &Lines, format: Format, to: &mut dyn Write) -> io::Result<()> {
     }
     writer.finish(&mut piece);
     if piece.is_empty() { Ok(()) } else { to.write_all(&piece) }
+}
+
+/// A parameter that is `true` or `false`, and false if it is missing.
+pub(super) fn flag(params: &mut Params, name: &str) -> Result<bool, Problem> {
+    let wrong =
+        |_| Problem::client_error(Code::WrongType, format!("`{name}` must be true or false."));
+    params.text(name)?.map_or(Ok(false), |text| text.parse().map_err(wrong))
 }
 
 /// One of a few values, if it was given.
@@ -96,7 +123,13 @@ pub(super) fn describe(document: &mut Document) {
     describe_season(export)
         .with_description("All players at one moment, best first. `import` reads the file.")
         .query("format", "The format of the file.", &formats)
+        .query(
+            "spreadsheet",
+            "Write a table in which a spreadsheet keeps accents and long ids.",
+            &json!({ "type": "boolean" }),
+        )
         .board_read()
+        .with_rows_header()
         .media_response("text/csv", "The file")
         .finish();
 }

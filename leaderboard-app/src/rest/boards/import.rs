@@ -1,5 +1,6 @@
 //! `POST /v1/boards/{board}/import`: submits the scores of a file.
 
+use std::io::Cursor;
 use std::sync::Arc;
 
 use http::header::{CONTENT_ENCODING, CONTENT_TYPE};
@@ -7,7 +8,7 @@ use http::{HeaderMap, StatusCode};
 use leaderboard_app_http::body::{Request, Response};
 use leaderboard_app_http::openapi::Document;
 use leaderboard_app_http::routes;
-use leaderboard_app_score_files::{BadRow, Hints, Reader, Row, RowError, metadata};
+use leaderboard_app_score_files::{BadRow, Hints, PREVIEW_ROWS, Row, Survey, is_failure, metadata};
 use leaderboard_app_state::board::Submission;
 use leaderboard_app_state::log::change::{Change, SCORES_MAX};
 use leaderboard_app_state::reply::Outcome;
@@ -18,7 +19,7 @@ use serde::Serialize;
 use serde_json::{Value, json};
 use tokio::task::yield_now;
 
-use super::export::enum_param;
+use super::export::{enum_param, flag};
 use super::names;
 use super::scores::check_season;
 use crate::rest::support::api::Api;
@@ -42,6 +43,20 @@ const MEDIA_TYPES: [&str; 8] = [
     "application/csv",
 ];
 
+const PARAMETERS: &[&str] = &[
+    "format",
+    "encoding",
+    "decimal_mark",
+    "scale",
+    "player_column",
+    "score_column",
+    "separator",
+    "list",
+    "season",
+    "dry_run",
+    "strict",
+];
+
 /// Maximum number of rows in a response that are listed as refused.
 const LISTED_MAX: usize = 1000;
 
@@ -51,12 +66,17 @@ const NAMES_AT_ONCE: usize = 10_000;
 /// The result of an import.
 #[derive(Serialize, JsonSchema)]
 struct Imported {
-    /// The number of rows with a score that counted.
+    /// The number of rows with a score that counted; with `dry_run`, that would be submitted.
     counted: usize,
     /// The number of rows that were refused. The others count.
     refused: usize,
     /// The first 1,000 refused rows.
     rows: Vec<RefusedRow>,
+    /// The format and the columns that were chosen, for people.
+    reading: String,
+    /// Only with `dry_run`: the first players and scores.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    preview: Option<Vec<(String, i64)>>,
 }
 
 /// A refused row of a file.
@@ -86,17 +106,9 @@ pub(super) async fn import(api: Arc<Api>, request: Request) -> Result<Response, 
     let board = path::board(&request)?;
     let (head, body) = request.into_parts();
     let writing = WriteOptions::from_head(&head, api.request_timeout)?;
-    let allowed =
-        &["format", "encoding", "decimal_mark", "player_column", "score_column", "season"];
-    let mut params = Params::from_query(head.uri.query(), allowed)?;
-    let charset = charset(&head.headers)?;
-    let hints = Hints {
-        format: enum_param(&mut params, "format")?,
-        encoding: params.text("encoding")?.or(charset),
-        decimal_mark: enum_param(&mut params, "decimal_mark")?,
-        player_column: params.text("player_column")?,
-        score_column: params.text("score_column")?,
-    };
+    let mut params = Params::from_query(head.uri.query(), PARAMETERS)?;
+    let hints = hints(&mut params, charset(&head.headers)?)?;
+    let (is_dry_run, is_strict) = (flag(&mut params, "dry_run")?, flag(&mut params, "strict")?);
     let season = params.text("season")?;
     season.as_deref().map_or(Ok(()), check_season)?;
     let file = request::read_body(&head.headers, body, writing.deadline).await?;
@@ -106,9 +118,15 @@ pub(super) async fn import(api: Arc<Api>, request: Request) -> Result<Response, 
     let (parsed, _slot) = parsed.map_err(|error| {
         Problem::client_error(Code::Internal, format!("The file could not be parsed: {error}."))
     })?;
-    let (mut rows, bad) = parsed?;
+    let (mut rows, bad, Survey { reading, .. }) = parsed?;
     let refused = resolve_players(&api, writing.deadline, &mut rows).await?;
     let bad = bad.merge(refused);
+    bad.check(rows.len(), is_strict)?;
+    if is_dry_run {
+        let first = rows.iter().take(PREVIEW_ROWS).map(|row| (row.player.clone(), row.score.get()));
+        let imported = bad.into_result(rows.len(), reading, Some(first.collect()));
+        return Ok(json_response(&imported));
+    }
     let has_key = request::idempotency_key(&head.headers)?.is_some();
     let mut refused = RefusedRows::default();
     let mut counted = 0;
@@ -137,16 +155,35 @@ pub(super) async fn import(api: Arc<Api>, request: Request) -> Result<Response, 
                 Outcome::Added(_) | Outcome::NotImproved(_) => counted += 1,
                 refusal => {
                     let problem = score_refusal_to_problem(*refusal, &board);
-                    refused.add(RefusedRow::from_row(row, problem.code_and_detail().1));
+                    refused.add(row.refuse(problem.code_and_detail().1));
                 }
             }
         }
         last = Some(decided);
     }
-    let RefusedRows { count, listed } = bad.merge(refused);
-    let imported = Imported { counted, refused: count, rows: listed };
-    Ok(last
-        .map_or_else(|| mark_unrecorded(json_response(&imported)), |last| last.respond(&imported)))
+    let refused = bad.merge(refused);
+    let Some(last) = last else {
+        return Ok(mark_unrecorded(json_response(&refused.into_result(0, reading, None))));
+    };
+    refused.check(counted, is_strict).map_err(|problem| {
+        last.annotate_problem(partial_import_problem(problem, counted, false))
+    })?;
+    Ok(last.respond(&refused.into_result(counted, reading, None)))
+}
+
+fn hints(params: &mut Params, charset: Option<String>) -> Result<Hints, Problem> {
+    let scale = params.text("scale")?.map(|scale| scale.parse()).transpose();
+    Ok(Hints {
+        format: enum_param(params, "format")?,
+        encoding: params.text("encoding")?.or(charset),
+        decimal_mark: enum_param(params, "decimal_mark")?,
+        player_column: params.text("player_column")?,
+        score_column: params.text("score_column")?,
+        scale: scale
+            .map_err(|why| Problem::client_error(Code::WrongType, format!("`scale` {why}.")))?,
+        separator: enum_param(params, "separator")?,
+        list: params.text("list")?,
+    })
 }
 
 /// Gives each row the player that its sender means, and takes out those whose names are refused.
@@ -169,7 +206,7 @@ async fn resolve_players(
                     kept += 1;
                 }
                 Err(problem) => {
-                    refused.add(RefusedRow::from_row(&rows[at], problem.code_and_detail().1));
+                    refused.add(rows[at].refuse(problem.code_and_detail().1));
                 }
             }
         }
@@ -194,31 +231,21 @@ fn partial_import_problem(problem: Problem, counted: usize, has_key: bool) -> Pr
 }
 
 /// The good rows and the bad ones.
-fn parse_rows(file: &[u8], hints: Hints) -> Result<(Vec<Row>, RefusedRows), Problem> {
-    let unclear = |fault: RowError| {
-        // The parameters are called like the options of the command.
-        let mut detail = fault.to_string();
-        for name in ["format", "encoding", "decimal-mark", "player-column", "score-column"] {
-            detail = detail.replace(&format!("--{name} "), &format!("{}=", name.replace('-', "_")));
-        }
-        Problem::client_error(Code::UnclearFile, format!("Nothing was added: {detail}."))
-    };
+fn parse_rows(file: &[u8], hints: Hints) -> Result<(Vec<Row>, RefusedRows, Survey), Problem> {
     let (mut rows, mut bad) = (Vec::new(), RefusedRows::default());
-    for row in Reader::open(file, hints).map_err(unclear)? {
-        match row {
-            Ok(row) => {
-                match row.metadata.as_deref().map_or(Ok(None), metadata::validate_and_compact) {
-                    Ok(metadata) => rows.push(Row { metadata, ..row }),
-                    Err(error) => {
-                        bad.add(RefusedRow::from_row(&row, &format!("the metadata {error}")));
-                    }
-                }
-            }
-            Err(RowError::Row(row)) => bad.add(row.into()),
-            Err(fault) => return Err(unclear(fault)),
-        }
-    }
-    Ok((rows, bad))
+    let survey = Survey::of(Cursor::new(file), hints, |row| match row {
+        Ok(row) => match row.metadata.as_deref().map_or(Ok(None), metadata::validate_and_compact) {
+            Ok(metadata) => rows.push(Row { metadata, ..row }),
+            Err(error) => bad.add(row.refuse(&format!("the metadata {error}"))),
+        },
+        Err(row) => bad.add(row),
+    });
+    let survey = survey.map_err(|stop| unclear_file(&stop.with_parameter_names()))?;
+    Ok((rows, bad, survey))
+}
+
+fn unclear_file(why: &str) -> Problem {
+    Problem::client_error(Code::UnclearFile, format!("Nothing was added: {why}."))
 }
 
 /// Checks that the body is declared as a file, and returns its encoding if that is declared too.
@@ -237,11 +264,32 @@ fn charset(headers: &HeaderMap) -> Result<Option<String>, Problem> {
 
 impl RefusedRows {
     /// Adds a row that is after the others in the file.
-    fn add(&mut self, row: RefusedRow) {
+    fn add(&mut self, BadRow { line, player, score, why, .. }: BadRow) {
         self.count += 1;
         if self.listed.len() < LISTED_MAX {
-            self.listed.push(row);
+            self.listed.push(RefusedRow { line, player, score, reason: why });
         }
+    }
+
+    /// Fails if these rows make the import a failure.
+    fn check(&self, counted: usize, is_strict: bool) -> Result<(), Problem> {
+        let fails = is_failure(counted as u64, self.count as u64, is_strict);
+        self.listed.first().filter(|_| fails).map_or(
+            Ok(()),
+            |RefusedRow { line, reason, .. }| {
+                let reason = reason.trim_end_matches('.');
+                Err(unclear_file(&format!("{} refused, first line {line}: {reason}", self.count)))
+            },
+        )
+    }
+
+    fn into_result(
+        self,
+        counted: usize,
+        reading: String,
+        preview: Option<Vec<(String, i64)>>,
+    ) -> Imported {
+        Imported { counted, refused: self.count, rows: self.listed, reading, preview }
     }
 
     /// These and the others, in the order of the file.
@@ -251,19 +299,6 @@ impl RefusedRows {
         self.listed.sort_by_key(|row| row.line);
         self.listed.truncate(LISTED_MAX);
         self
-    }
-}
-
-impl From<BadRow> for RefusedRow {
-    fn from(BadRow { line, player, score, why, .. }: BadRow) -> Self {
-        Self { line, player, score, reason: why }
-    }
-}
-
-impl RefusedRow {
-    fn from_row(row: &Row, reason: &str) -> Self {
-        let (player, score) = (row.player.clone(), row.score.to_string());
-        Self { line: row.line, player, score, reason: reason.to_owned() }
     }
 }
 
@@ -281,6 +316,11 @@ pub(super) fn describe(document: &mut Document) {
         score: "many".to_owned(),
         reason: "the score is not a number".to_owned(),
     };
+    let reading = "CSV, player in column 1, score in column 2".to_owned();
+    let example = Imported { counted: 3, refused: 1, rows: vec![row], reading, preview: None };
+    let flag = json!({ "type": "boolean" });
+    let separators =
+        json!({ "enum": ["comma", "semicolon", "tab", "bar", "colon", "equals", "dash", "space"] });
     let formats = json!({ "enum": ["csv", "tsv", "json", "jsonl", "redis"] });
     document
         .operation(&routes::IMPORT, "importScores", "Submit the scores of a file")
@@ -292,11 +332,16 @@ pub(super) fn describe(document: &mut Document) {
         .query("decimal_mark", "`,` or `.`: the character before a fraction.", &json!({ "enum": [",", "."] }))
         .query("player_column", "The column with the player: its name, or its number from 1.", &text)
         .query("score_column", "The column with the score: its name, or its number from 1.", &text)
+        .query("scale", "Multiply all scores by this power of ten, to read fractions and times.", &json!({ "type": "string", "pattern": "^10{0,9}$" }))
+        .query("separator", "What is between the cells of a line.", &separators)
+        .query("list", "The list or object with the rows of a JSON file, such as `levels.easy`.", &text)
+        .query("dry_run", "Only read the file; the rules of the board are not checked.", &flag)
+        .query("strict", "Fail if any row is refused, not only if all are.", &flag)
         .query("season", "Count the scores only while this season is open.", &text)
         .request_body(true, &content)
         .idempotent_write()
         .error_codes(&[Code::UnclearFile, Code::SeasonOver])
-        .json_response(StatusCode::OK, "What counted", &Imported { counted: 3, refused: 1, rows: vec![row] })
+        .json_response(StatusCode::OK, "What counted", &example)
         .finish();
 }
 
@@ -339,11 +384,11 @@ mod tests {
     #[test]
     fn import_counts_all_bad_rows_and_lists_the_first() {
         let file = format!("player,score\n{}a,1\n", "x,\n".repeat(2 * LISTED_MAX));
-        let (rows, bad) = parse_rows(file.as_bytes(), Hints::default()).unwrap();
+        let (rows, bad, _) = parse_rows(file.as_bytes(), Hints::default()).unwrap();
         assert_eq!((rows.len(), bad.count, bad.listed.len()), (1, 2 * LISTED_MAX, LISTED_MAX));
         // The cluster refuses a row between them.
         let mut refused = RefusedRows::default();
-        refused.add(RefusedRow::from_row(&Row { line: 2, ..rows[0].clone() }, "why"));
+        refused.add(Row { line: 2, ..rows[0].clone() }.refuse("why"));
         let all = bad.merge(refused);
         assert_eq!((all.count, all.listed.len()), (2 * LISTED_MAX + 1, LISTED_MAX));
         assert_eq!((all.listed[1].player.as_str(), all.listed[2].line), ("a", 3));
@@ -355,7 +400,7 @@ mod tests {
         let wide = format!("[1,{}2]", " ".repeat(5000));
         let file = ["[1, 2]", &wide, "1e999", r#""\ud83d""#, &deep]
             .map(|metadata| format!(r#"{{"player":"a","score":1,"metadata":{metadata}}}"#));
-        let (rows, bad) = parse_rows(file.join("\n").as_bytes(), Hints::default()).unwrap();
+        let (rows, bad, _) = parse_rows(file.join("\n").as_bytes(), Hints::default()).unwrap();
         let kept: Vec<_> = rows.iter().map(|row| row.metadata.as_deref()).collect();
         assert_eq!((kept, bad.count), (vec![Some("[1,2]"); 2], 3));
     }

@@ -41,7 +41,7 @@ const HEADERS: [&str; 3] = ["Raft-Node", "Raft-Leader", "X-Request-Id"];
 /// The headers of a response that reflects a state.
 const PLACE: [&str; 3] = ["Raft-Index", "Raft-Term", "Consistency"];
 /// The headers that refusals do not have.
-const OF_SUCCESS: [&str; 2] = ["ETag", "Link"];
+const OF_SUCCESS: [&str; 3] = ["ETag", "Link", "Export-Rows"];
 
 impl<'d> Operation<'d> {
     pub(super) fn new(
@@ -249,6 +249,12 @@ impl<'d> Operation<'d> {
         let media_type = media_type.split(';').next().unwrap_or_default();
         let content = json!({ media_type: { "schema": { "type": "string" } } });
         self.add_response(StatusCode::OK, description, Some(content));
+        self
+    }
+
+    /// Adds the header with the number of rows of a file.
+    pub fn with_rows_header(mut self) -> Self {
+        self.headers.push("Export-Rows");
         self
     }
 

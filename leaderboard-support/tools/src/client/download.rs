@@ -6,10 +6,16 @@ use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use bytes::Bytes;
+use http::header::CONTENT_TYPE;
 use http_body::Body as _;
+use hyper::body::Incoming;
+use leaderboard_app_http::headers::EXPORT_ROWS;
+use leaderboard_app_score_files::{Format, RowCounter};
 
 use super::failover::RetryPolicy;
 use super::request_error::RequestError;
+use super::view::sanitize;
 use super::{Client, next_frame};
 use crate::exit::{FAILED, Failure};
 use crate::output::{console, print_line, progress};
@@ -81,6 +87,45 @@ pub(crate) async fn download(
     new.finish(Ok(()), check).map_err(RequestError::Failed)
 }
 
+/// The body of a file. Behind a proxy that speaks HTTP/1.0, a cut looks like the end, so the rows of
+/// an export are counted.
+struct Download {
+    body: Incoming,
+    /// The announced number of rows, and those that have come.
+    rows: Option<(u64, RowCounter)>,
+}
+
+impl Download {
+    async fn open(
+        client: &Client,
+        endpoint: &str,
+        path: &str,
+        limit: Duration,
+    ) -> Result<Self, RequestError> {
+        let (head, body) = client.open_stream(endpoint, path, None, limit).await?.into_parts();
+        let header = |name| head.headers.get(name)?.to_str().ok();
+        let format = match header(CONTENT_TYPE).and_then(|it| it.split(';').next()) {
+            Some("application/json") => Format::Json,
+            Some("application/jsonl") => Format::Jsonl,
+            _ => Format::Csv,
+        };
+        let rows = header(EXPORT_ROWS).and_then(|rows| rows.parse().ok());
+        Ok(Self { body, rows: rows.map(|rows| (rows, RowCounter::new(format))) })
+    }
+
+    async fn next_piece(&mut self) -> Result<Option<Bytes>, RequestError> {
+        let piece = next_frame(&mut self.body, SILENCE_MAX).await?;
+        match (&piece, &mut self.rows) {
+            (Some(piece), Some((_, counter))) => counter.add(piece),
+            (None, Some((rows, counter))) if !counter.is_complete(*rows) => {
+                return Err(RequestError::Broken(format!("the export of {rows} rows was cut off")));
+            }
+            _ => {}
+        }
+        Ok(piece)
+    }
+}
+
 /// Fetches a file from one address.
 async fn download_from(
     client: &Client,
@@ -90,11 +135,11 @@ async fn download_from(
     mode: u32,
     limit: Duration,
 ) -> Result<(), RequestError> {
-    let mut body = client.open_stream(endpoint, path, None, limit).await?;
+    let mut download = Download::open(client, endpoint, path, limit).await?;
     let failed = |error: io::Error| RequestError::Failed(file_failure(to, &error));
     let mut file = BufWriter::new(create_replacing(to, mode).map_err(failed)?);
-    let bar = progress::bytes_bar("saving", body.size_hint().exact());
-    while let Some(frame) = next_frame(&mut body, SILENCE_MAX).await? {
+    let bar = progress::bytes_bar("saving", download.body.size_hint().exact());
+    while let Some(frame) = download.next_piece().await? {
         file.write_all(&frame).map_err(failed)?;
         bar.inc(frame.len() as u64);
     }
@@ -123,11 +168,12 @@ async fn download_to_stdout_from(
     in_part: bool,
     limit: Duration,
 ) -> Result<(), RequestError> {
-    let mut body = client.open_stream(endpoint, path, None, limit).await?;
+    let mut download = Download::open(client, endpoint, path, limit).await?;
     let failed = |why: String| RequestError::Failed(Failure { exit_code: FAILED, message: why });
     let mut has_begun = false;
+    let mut unfinished = console::is_terminal(&io::stdout()).then(Vec::new);
     loop {
-        let frame = match next_frame(&mut body, SILENCE_MAX).await {
+        let frame = match download.next_piece().await {
             Err(request_error) if has_begun => {
                 return Err(failed(format!(
                     "the output is incomplete: {}",
@@ -138,6 +184,8 @@ async fn download_to_stdout_from(
         };
         let Some(frame) = frame else { break };
         has_begun = true;
+        let frame =
+            unfinished.as_mut().map_or(frame.clone(), |rest| printable(rest, &frame).into());
         match console::write(io::stdout(), &frame) {
             Err(error) if in_part && error.kind() == io::ErrorKind::BrokenPipe => {
                 std::process::exit(0)
@@ -150,6 +198,27 @@ async fn download_to_stdout_from(
     io::stdout().flush().map_err(|error| failed(format!("cannot write the output: {error}")))
 }
 
+/// A piece of text that cannot control a terminal. A character that it cuts waits in `rest`.
+fn printable(rest: &mut Vec<u8>, piece: &[u8]) -> String {
+    rest.extend_from_slice(piece);
+    let cut = rest.utf8_chunks().last().map_or(0, |last| last.invalid().len());
+    let whole: Vec<u8> = rest.drain(..rest.len() - cut).collect();
+    let line = |line: &str| line.split('\t').map(sanitize).collect::<Vec<_>>().join("\t");
+    String::from_utf8_lossy(&whole).split('\n').map(line).collect::<Vec<_>>().join("\n")
+}
+
 pub(crate) fn file_failure(file: &Path, error: &io::Error) -> Failure {
     Failure { exit_code: FAILED, message: format!("{}: {error}", file.display()) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn terminal_output_has_no_control_characters_wherever_it_is_cut() {
+        let mut rest = Vec::new();
+        let pieces = "ë\t\u{9b}\u{202e}\n".bytes().map(|byte| printable(&mut rest, &[byte]));
+        assert_eq!(pieces.collect::<String>(), "ë\t\u{fffd}\u{fffd}\n");
+    }
 }

@@ -67,6 +67,9 @@ enum BoardsCommand {
         /// The board
         #[arg(value_name = "BOARD", value_parser = parse_name)]
         board: String,
+        /// Take the rules that are not given from this board
+        #[arg(long, value_name = "BOARD", value_parser = parse_name)]
+        like: Option<String>,
         #[command(flatten)]
         rules: Box<RulesArgs>,
     },
@@ -160,8 +163,16 @@ pub(crate) async fn boards(args: &BoardsArgs) -> Result<(), Failure> {
                 Output::Text => print_line(&seasons_table(&from_json(said)?)),
             }
         }
-        BoardsCommand::Set { board, rules } => {
-            let rules = rules.to_json()?;
+        BoardsCommand::Set { board, like, rules } => {
+            let mut rules = rules.to_json()?;
+            if let (Some(like), Value::Object(rules)) = (like, &mut rules) {
+                let other = client.request(&Method::GET, &path(like), None, None).await?;
+                for (name, rule) in from_json::<Map<String, Value>>(other)? {
+                    if !["board", "players", "created_index"].contains(&&*name) {
+                        rules.entry(name).or_insert(rule);
+                    }
+                }
+            }
             // Rules that are not given stay as they are, or get their defaults on a new board.
             let there = client.request(&Method::GET, "/v1/boards", None, None).await?;
             let there: Boards = from_json(there)?;

@@ -4,7 +4,7 @@ use std::fs::File;
 use std::path::{Path, PathBuf};
 
 use clap::{Args, ValueEnum as _};
-use leaderboard_app_score_files::{Format, Hints, Reader};
+use leaderboard_app_score_files::{Format, Hints, Survey};
 
 use super::submit::{parse_name, percent_encode};
 use crate::client::args::EndpointArgs;
@@ -36,6 +36,9 @@ pub(crate) struct ExportArgs {
     /// Format of the file [default: by its extension, else csv]
     #[arg(long, value_name = "FORMAT")]
     format: Option<Format>,
+    /// Write CSV or TSV in which a spreadsheet keeps accents, 007 and long ids
+    #[arg(long)]
+    spreadsheet: bool,
     #[command(flatten)]
     endpoints: EndpointArgs,
 }
@@ -49,7 +52,7 @@ pub(crate) async fn export(args: &ExportArgs) -> Result<(), Failure> {
         "jsonl" | "ndjson" => Format::Jsonl,
         "xlsx" | "xls" | "ods" if args.format.is_none() => {
             let message = format!(
-                "cannot write {}: choose a name that ends with .csv, which every spreadsheet opens",
+                "cannot write {}: choose a name that ends with .csv, and --spreadsheet",
                 args.file.display()
             );
             return Err(Failure { exit_code: BAD_USAGE, message });
@@ -63,10 +66,11 @@ pub(crate) async fn export(args: &ExportArgs) -> Result<(), Failure> {
     }
     let season = args.season.as_deref().map(|season| format!("&season={}", percent_encode(season)));
     let path = format!(
-        "/v1/boards/{}/export?format={}{}",
+        "/v1/boards/{}/export?format={}{}{}",
         percent_encode(&args.board),
         format.to_possible_value().expect("none is hidden").get_name(),
         season.unwrap_or_default(),
+        if args.spreadsheet { "&spreadsheet=true" } else { "" },
     );
     let exported = if args.file == Path::new("-") {
         download_to_stdout(&client, &path, true).await
@@ -86,10 +90,16 @@ fn verify_export(file: &Path, format: Format) -> Result<String, Failure> {
     let mut players = 0;
     if opened.metadata().is_ok_and(|file| file.len() > 0) {
         let hints = Hints { format: Some(format), ..Hints::default() };
-        for row in Reader::open(opened, hints).map_err(|fault| failed(fault.to_string()))? {
-            row.map_err(|fault| failed(fault.to_string()))?;
-            players += 1;
+        let mut bad = None;
+        let survey = Survey::of(opened, hints, |row| {
+            // A sealed season has a row without a name for each erased player.
+            bad = bad.take().or(row.err().filter(|row| !row.player.is_empty()));
+        });
+        let survey = survey.map_err(|fault| failed(fault.to_string()))?;
+        if let Some(row) = bad {
+            return Err(failed(format!("line {}: {}", row.line, row.why)));
         }
+        players = survey.rows + survey.refused;
     }
     Ok(format!("{players} player{}", if players == 1 { "" } else { "s" }))
 }

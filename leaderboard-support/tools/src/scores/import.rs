@@ -5,7 +5,7 @@
 //! file says which batches need not be sent again.
 
 use std::fs::{self, File};
-use std::io::{self, IsTerminal as _, Read};
+use std::io::{self, Read, Seek};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -13,9 +13,7 @@ use bytes::Bytes;
 use clap::Args;
 use http::Method;
 use indicatif::ProgressBar;
-use leaderboard_app_score_files::{
-    BadRow, DecimalMark, Format, Hints, Reader, Row, RowError, Writer,
-};
+use leaderboard_app_score_files::{Format, Hints, Reader, Row, RowError, Writer, is_failure};
 use leaderboard_app_state::log::change::SCORES_MAX;
 use serde::Deserialize;
 use serde_json::json;
@@ -32,19 +30,24 @@ use crate::exit::{BAD_USAGE, FAILED, Failure};
 use crate::output::{print_line, print_progress as tell, progress};
 
 mod checkpoint;
+mod source;
+mod workbook;
 use checkpoint::{BadRowsFile, Checkpoint, ImportProgress, file_failure, path_with_suffix};
+use source::{ReadingArgs, Source};
 
 pub(crate) const IMPORT_HELP: &str = "\
-The file is CSV, TSV, JSON, JSON lines, or what `redis-cli zrange KEY 0 -1 withscores`
-prints, in UTF-8 or UTF-16. Scores count by the rules of the board, in the order of the
-file. Rows that cannot count are listed in FILE.refused.csv; correct them there, and
-import that file.
+The file is CSV, TSV, .xlsx, JSON, JSON lines, `name: score` lines, or what `redis-cli
+zrange KEY 0 -1 withscores` prints. If it can be read in two ways, nothing counts, and
+the message names the option that decides. Scores count by the rules of the board, in
+the order of the file. Rows that cannot count are listed in FILE.refused.csv; correct
+them there, and import that file. The command fails if all rows are refused.
 
 After an interruption, run the same command again: it continues, and no row counts
 twice.
 
 Examples:
-  leaderboard import race scores.csv
+  leaderboard import race scores.csv --dry-run
+  leaderboard import race laps.xlsx --scale 1000
   leaderboard import race export.csv --encoding windows-1252 --score-column Punkte
   redis-cli zrevrange race 0 -1 withscores | leaderboard import race -";
 
@@ -67,21 +70,14 @@ pub(crate) struct ImportArgs {
     /// The file; `-` is standard input
     #[arg(value_name = "FILE")]
     file: PathBuf,
-    /// Format of the file [default: by its content]
-    #[arg(long, value_name = "FORMAT")]
-    format: Option<Format>,
-    /// Encoding of the file, such as windows-1252 or shift_jis [default: UTF-8 or UTF-16]
-    #[arg(long, value_name = "NAME")]
-    encoding: Option<String>,
-    /// The character before a fraction, if 1.234 or 1,234 is in the file
-    #[arg(long, value_name = "MARK")]
-    decimal_mark: Option<DecimalMark>,
-    /// The column with the player: its name, or its number from 1
-    #[arg(long, value_name = "COLUMN")]
-    player_column: Option<String>,
-    /// The column with the score: its name, or its number from 1
-    #[arg(long, value_name = "COLUMN")]
-    score_column: Option<String>,
+    #[command(flatten)]
+    reading: ReadingArgs,
+    /// Show how the file is read, its first rows and the counts, without asking the cluster
+    #[arg(long)]
+    dry_run: bool,
+    /// Fail if any row is refused; before anything counts, unless only the board refuses it
+    #[arg(long)]
+    strict: bool,
     /// Count the scores only while this season is open, such as 2026-W51
     #[arg(long, value_name = "NAME")]
     season: Option<String>,
@@ -135,22 +131,27 @@ pub(crate) async fn import(args: &ImportArgs) -> Result<(), Failure> {
     if args.file.is_dir() {
         return Err(file_failure(&args.file, &io::ErrorKind::IsADirectory.into()));
     }
+    if args.dry_run {
+        let source = Source::open(&args.file, &args.reading)?;
+        source.print_preview(&args.file);
+        return check_refusals(source.survey.rows, source.survey.refused, args.strict);
+    }
     let client = args.endpoints.client()?.with_pool_size(1);
     let path = format!("/v1/boards/{}", percent_encode(&args.board));
     let board: Board = from_json(client.request(&Method::GET, &path, None, None).await?)?;
     let created = board.require_created_index()?;
+    let Source { text, hints, survey } = Source::open(&args.file, &args.reading)?;
+    if let Some(row) = survey.first_refused.filter(|_| args.strict && args.from_line.is_none()) {
+        let (why, all) = (RowError::Row(row), survey.refused);
+        let message = format!(
+            "{why}. Nothing has counted, because --strict allows no refused row, and there are {all}"
+        );
+        return Err(Failure { exit_code: FAILED, message });
+    }
     let (cluster, _) = client.fetch_any_view().await?;
     let size = fs::metadata(&args.file).ok().filter(fs::Metadata::is_file).map(|file| file.len());
-    let bar = progress::bytes_bar("importing", size);
+    let bar = progress::bytes_bar("importing", text.metadata().ok().map(|file| file.len()));
     let open = || File::open(&args.file).map_err(|error| file_failure(&args.file, &error));
-    let input: Box<dyn Read> = if args.file == Path::new("-") {
-        if io::stdin().is_terminal() {
-            tell("reading from the terminal; Ctrl-D ends the input");
-        }
-        Box::new(io::stdin())
-    } else {
-        Box::new(open()?)
-    };
     // A board that was deleted and created again has none of the rows.
     let target = json!([args.board, created, args.season]).to_string();
     let counts_anyway = args.again || args.from_line.is_some();
@@ -175,20 +176,22 @@ pub(crate) async fn import(args: &ImportArgs) -> Result<(), Failure> {
         bad: BadRowsFile::new(path_with_suffix(&name, REFUSED)),
         bar,
     };
-    let hints = Hints {
-        format: args.format,
-        encoding: args.encoding.clone(),
-        decimal_mark: args.decimal_mark,
-        player_column: args.player_column.clone(),
-        score_column: args.score_column.clone(),
-    };
-    let input = import.bar.wrap_read(input);
+    let input = import.bar.wrap_read(text);
     let ended = match import.load_progress(args.from_line) {
         Ok(before) => import.run(input, hints, before).await,
         Err(failure) => Err(failure),
     };
     import.bar.finish_and_clear();
-    import.report(ended, &name)
+    import.report(ended, &name)?;
+    check_refusals(import.done.counted, import.done.refused, args.strict)
+}
+
+fn check_refusals(counted: u64, refused: u64, is_strict: bool) -> Result<(), Failure> {
+    if !is_failure(counted, refused, is_strict) {
+        return Ok(());
+    }
+    let why = if counted == 0 { "all rows are refused" } else { "--strict allows no refused row" };
+    Err(Failure { exit_code: FAILED, message: why.to_owned() })
 }
 
 fn hash_file(mut file: File) -> io::Result<String> {
@@ -305,16 +308,14 @@ impl Import<'_> {
     /// Submits the rows after those that `before` knows of.
     async fn run(
         &mut self,
-        input: impl Read,
+        input: impl Read + Seek,
         hints: Hints,
         mut before: Option<ImportProgress>,
     ) -> Result<(), Failure> {
         let from_line = self.done.from_line;
         let fault = |fault: RowError| Failure { exit_code: FAILED, message: fault.to_string() };
         let mut rows = Reader::open(input, hints).map_err(fault)?;
-        if let Some(line) = rows.guessed_header() {
-            tell(&format!("the rows begin after line {line}: what is above does not count"));
-        }
+        self.bad.scale = rows.scale();
         let mut batch = Batch::new();
         loop {
             let next = rows.next();
@@ -365,10 +366,7 @@ impl Import<'_> {
             serde_json::from_slice(&said).map_err(|_| unexpected_response())?;
         for (row, settled) in rows.iter().zip(results) {
             if let Some(Reason { detail }) = settled.error {
-                let (line, player, score) = (row.line, row.player.clone(), row.score.to_string());
-                let row =
-                    BadRow { line, player, score, metadata: row.metadata.clone(), why: detail };
-                self.bad.add(&row, &mut self.done)?;
+                self.bad.add(&row.refuse(&detail), &mut self.done)?;
             } else {
                 self.done.counted += 1;
                 let is_old = settled.index.is_some_and(|index| index <= self.begun);

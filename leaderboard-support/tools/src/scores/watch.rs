@@ -114,7 +114,7 @@ async fn subscribe(
 ) -> Result<(), RequestError> {
     let path = args.ranking.path(&format!("stream?n={}", args.n));
     let seen = watched.borrow().index.map(|index| index.to_string());
-    let mut body = client.open_stream(endpoint, &path, seen.as_deref(), limit).await?;
+    let mut body = client.open_stream(endpoint, &path, seen.as_deref(), limit).await?.into_body();
     let mut bytes = BytesMut::new();
     while let Some(frame) = next_frame(&mut body, SILENCE_MAX).await? {
         bytes.extend_from_slice(&frame);

@@ -4,7 +4,7 @@ use std::fs::{self, File};
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 
-use leaderboard_app_score_files::{BadRow, bad_rows_header};
+use leaderboard_app_score_files::{BadRow, Scale, bad_rows_header};
 use serde::{Deserialize, Serialize};
 
 use crate::exit::{FAILED, Failure};
@@ -85,6 +85,7 @@ impl ImportProgress {
 /// The file with the rows that did not count.
 pub(super) struct BadRowsFile {
     pub(super) path: PathBuf,
+    pub(super) scale: Option<Scale>,
     file: Option<File>,
     /// The new name of an earlier file.
     earlier: Option<PathBuf>,
@@ -92,14 +93,14 @@ pub(super) struct BadRowsFile {
 
 impl BadRowsFile {
     pub(super) const fn new(path: PathBuf) -> Self {
-        Self { path, file: None, earlier: None }
+        Self { path, scale: None, file: None, earlier: None }
     }
 
     /// Adds a row, after the ones that `so_far` knows of.
     pub(super) fn add(&mut self, row: &BadRow, so_far: &mut ImportProgress) -> Result<(), Failure> {
         let mut bytes = Vec::new();
         if so_far.refused_bytes == 0 {
-            bytes.extend_from_slice(bad_rows_header().as_bytes());
+            bytes.extend_from_slice(bad_rows_header(self.scale).as_bytes());
         }
         row.write_csv(&mut bytes);
         let written = self.open(so_far.refused_bytes).and_then(|file| file.write_all(&bytes));
@@ -179,6 +180,6 @@ mod tests {
         }
         let read = |end| fs::read_to_string(path_with_suffix(&path, end)).unwrap();
         assert_eq!((read(".1"), read(".2")), ("first".into(), "second".into()));
-        assert!(read("").starts_with(&bad_rows_header()));
+        assert!(read("").starts_with(&bad_rows_header(None)));
     }
 }

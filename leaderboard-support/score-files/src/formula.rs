@@ -1,0 +1,45 @@
+//! CSV injection: an apostrophe before its sign keeps a spreadsheet from computing a cell. It is also
+//! put wherever a cell would begin if the file were opened with another separator.
+
+/// The characters with which a spreadsheet begins a formula, also typed in full width.
+const SIGNS: [char; 8] = ['=', '+', '-', '@', '＝', '＋', '－', '＠'];
+const SEPARATORS: [char; 4] = [',', ';', '\t', '|'];
+
+/// Whether a formula could begin at the sign at `at`. Apostrophes before it make no difference.
+fn is_exposed(text: &str, at: usize) -> bool {
+    let (before, from) = text.split_at(at);
+    let after_number =
+        from.strip_prefix('-').filter(|it| it.starts_with(|c: char| c.is_ascii_digit()));
+    let after_number =
+        after_number.map(|it| it.trim_start_matches(|c: char| c.is_ascii_digit() || c == '.'));
+    // As in the metadata `[1,-2]`.
+    let is_number = after_number.is_some_and(|it| it.is_empty() || it.starts_with([',', ']', '}']));
+    before.trim_end_matches([' ', '\'']).is_empty()
+        || before.trim_end_matches([' ', '\'', '"']).ends_with(SEPARATORS) && !is_number
+        || from.starts_with('=') && before.trim_end_matches('\'').ends_with([' ', ':'])
+}
+
+/// Calls `change` with the text so far before each sign that is exposed.
+fn rewrite(text: &str, change: impl Fn(&mut String)) -> String {
+    let mut result = String::with_capacity(text.len());
+    for (at, character) in text.char_indices() {
+        if SIGNS.contains(&character) && is_exposed(text, at) {
+            change(&mut result);
+        }
+        result.push(character);
+    }
+    result
+}
+
+pub(crate) fn escape(text: &str) -> String {
+    rewrite(text, |before| before.push('\''))
+}
+
+/// The text that was meant by a cell: without the apostrophes of [`escape`], or the formula that
+/// keeps the zeros of `007`.
+pub(crate) fn unescape(cell: &str) -> String {
+    if let Some(text) = cell.strip_prefix("=\"").and_then(|text| text.strip_suffix('"')) {
+        return text.replace("\"\"", "\"");
+    }
+    rewrite(cell, |before| before.truncate(before.len() - usize::from(before.ends_with('\''))))
+}

@@ -1,0 +1,103 @@
+//! Lines such as `ada: 41` and `ada 41`, as small games keep their high scores.
+
+use std::io::Read;
+
+use super::columns::normalize_name;
+use super::number::is_number;
+use super::text::TextReader;
+use super::{BadRow, Cells, Hints, RowError, Separator, fatal_error, quoted};
+
+/// How many lines are looked at to find the separator.
+const LOOK_AT: usize = 50;
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Lines {
+    pub(crate) separator: Separator,
+    is_score_first: bool,
+}
+
+impl Lines {
+    /// The ways in which most of the first lines have a name and a score.
+    pub(crate) fn candidates(head: &[u8], hints: &Hints) -> Vec<Self> {
+        let head = String::from_utf8_lossy(head);
+        let lines = head.split(['\r', '\n']).map(str::trim).filter(|line| !line.is_empty());
+        let lines: Vec<&str> = lines.take(LOOK_AT).collect();
+        let is_score_first = hints.score_column.as_deref() == Some("1");
+        let fits = |it: &Self| {
+            let names = lines.iter().filter(|line| !is_number(line));
+            let names: Vec<_> = names.filter_map(|line| it.split(line)).collect();
+            // `Name: ada`, `Score: 41` and `Level: 3` are about one player.
+            2 * names.len() > lines.len()
+                && !names.iter().any(|(name, _)| normalize_name(name) == "score")
+        };
+        let are_columns_its_own = [(&hints.player_column, "1"), (&hints.score_column, "2")]
+            .iter()
+            .all(|(chosen, own)| chosen.as_deref().is_none_or(|it| it == *own || is_score_first));
+        [Separator::Colon, Separator::Equals, Separator::Dash, Separator::Space]
+            .into_iter()
+            .map(|separator| Self { separator, is_score_first })
+            .filter(|it| match hints.separator {
+                Some(given) => given == it.separator,
+                None => hints.format.is_none() && fits(it),
+            })
+            .filter(|_| are_columns_its_own)
+            .collect()
+    }
+
+    /// The name and the score of a line.
+    fn split(self, line: &str) -> Option<(&str, &str)> {
+        let separator = self.separator.text();
+        let pair = |at: usize| (line[..at].trim(), line[at + separator.len()..].trim());
+        let (name, score) = if self.is_score_first {
+            line.find(separator).map(pair).map(|(score, name)| (name, score))?
+        } else {
+            // A time has up to two colons of its own.
+            let most = if self.separator == Separator::Colon { 3 } else { 1 };
+            let last = line.rmatch_indices(separator).take(most).map(|(at, _)| pair(at));
+            last.filter(|(_, score)| is_number(score)).last()?
+        };
+        let is_other_separator = self.separator == Separator::Space
+            && (name.ends_with([':', '=', ',', ';', '|'])
+                || name.ends_with(" -")
+                || score.starts_with(','));
+        (is_number(score) && !name.is_empty() && !is_other_separator).then_some((name, score))
+    }
+
+    pub(crate) fn reading(self) -> String {
+        let order = if self.is_score_first { "score and player" } else { "player and score" };
+        format!("lines of {order}, separated by {:?}", self.separator.text())
+    }
+
+    pub(crate) fn next_row<R: Read>(
+        self,
+        text: &mut TextReader<R>,
+        hints: &Hints,
+    ) -> Result<Option<Cells>, RowError> {
+        while let Some((line, whole)) = text.next_line()? {
+            let whole = whole.trim();
+            if whole.is_empty() {
+                continue;
+            }
+            let (name, score) = self.split(whole).unwrap_or((whole, ""));
+            // A rank before the name, or another number after it.
+            let mut words = name.split(self.separator.text()).map(str::trim);
+            let rank = name.split_once(['.', ')']).filter(|(_, rest)| rest.starts_with(' '));
+            let ends = [words.next(), words.last(), rank.map(|(rank, _)| rank)];
+            let has_number = ends.into_iter().flatten().any(is_number);
+            if has_number && hints.separator.is_none() && !score.is_empty() {
+                let why = format!(
+                    "the number in {} may be a rank or a score: remove it, or, if it belongs to \
+                     the name, use --separator {}",
+                    quoted(name),
+                    self.separator.name()
+                );
+                return fatal_error(line, why);
+            }
+            let is_total = super::table::is_total_label(name) && hints.separator.is_none();
+            let row =
+                BadRow { line, player: name.into(), score: score.into(), ..BadRow::default() };
+            return Ok(Some(Cells { row, mark: hints.decimal_mark, id: None, is_total }));
+        }
+        Ok(None)
+    }
+}

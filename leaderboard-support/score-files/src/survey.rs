@@ -1,0 +1,56 @@
+//! The pass over a whole file that comes before anything counts.
+
+use std::io::{Read, Seek};
+
+use super::{BadRow, Hints, Reader, Row, RowError};
+
+/// How many rows a dry run shows.
+pub const PREVIEW_ROWS: usize = 5;
+
+/// What a file has, if there is only one way to read it.
+#[derive(Debug, Default)]
+#[non_exhaustive]
+pub struct Survey {
+    /// The format and the columns that were chosen, for people.
+    pub reading: String,
+    pub first_rows: Vec<Row>,
+    pub first_refused: Option<BadRow>,
+    pub rows: u64,
+    pub refused: u64,
+}
+
+impl Survey {
+    /// Reads a file to its end, and shows `each` row. A question can come up in the last line, so
+    /// every import calls this first, and lets nothing count unless it succeeds.
+    pub fn of(
+        file: impl Read + Seek,
+        hints: Hints,
+        mut each: impl FnMut(Result<Row, BadRow>),
+    ) -> Result<Self, RowError> {
+        let mut reader = Reader::open(file, hints)?;
+        let mut survey = Self::default();
+        for row in &mut reader {
+            match row {
+                Ok(row) => {
+                    survey.rows += 1;
+                    if survey.first_rows.len() < PREVIEW_ROWS {
+                        survey.first_rows.push(row.clone());
+                    }
+                    each(Ok(row));
+                }
+                Err(RowError::Row(row)) => {
+                    survey.refused += 1;
+                    survey.first_refused.get_or_insert_with(|| row.clone());
+                    each(Err(row));
+                }
+                Err(stop) => return Err(stop),
+            }
+        }
+        Ok(Self { reading: reader.reading(), ..survey })
+    }
+}
+
+/// Whether an import has failed: if it refused all rows, or any and `is_strict`.
+pub const fn is_failure(counted: u64, refused: u64, is_strict: bool) -> bool {
+    refused > 0 && (is_strict || counted == 0)
+}
