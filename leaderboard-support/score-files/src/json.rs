@@ -17,6 +17,9 @@ use cursor::{Cursor, OUTSIDE, Step, peek_value, skip_comments, take_value};
 /// How many places a question names.
 const PLACES_MAX: usize = 8;
 
+/// How many names a column such as `user.profile.name` can have.
+const PARTS_MAX: usize = 4;
+
 pub(crate) struct Json {
     cursor: Cursor,
     /// Where the rows are. `None` if each line is one, so that a broken line does no harm to the others.
@@ -79,7 +82,7 @@ impl<'a> Fields<'a> {
         };
         for path in [&hints.player_column, &hints.score_column].into_iter().flatten() {
             let member = |value, name| Some(object(value).ok()?.get(name)?.get());
-            let nested = || path.split('.').try_fold(value, member);
+            let nested = || path.splitn(PARTS_MAX, '.').try_fold(value, member);
             // The length first: the path comes from the user, and this runs for each row.
             if let Some(nested) = (path.len() < value.len() && path.contains('.')).then(nested) {
                 fields.splice(..0, nested.map(|nested| (path.clone(), nested)));

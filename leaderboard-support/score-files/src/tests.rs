@@ -302,79 +302,72 @@ fn outcome(file: &str, words: &str) -> Result<String, String> {
     survey.map(|_| rows.join(" ")).map_err(|stop| stop.to_string())
 }
 
+/// A file, a part of the question about it, an answer, and the rows that it then has.
+const TWO_READINGS: &[(&str, &str, &str, &str)] = &[
+    (
+        "Driver,Team,Points\nAda Quill,Red,25\nBo Tern,Red,18\n",
+        "--player-column \"Driver\"",
+        "player=Driver",
+        "Ada Quill=25 Bo Tern=18",
+    ),
+    (
+        "Name,Elo,Wins\nada,2100,3\nbo,1900,40\n",
+        "--score-column \"Elo\"",
+        "score=Elo",
+        "ada=2100 bo=1900",
+    ),
+    ("Name,Rank\nada,1\n", "\"Name\", \"Rank\"", "score=Rank", "ada=1"),
+    ("id,name,score\n17,Sam,41\n23,Sam,9\n", "--player-column \"id\"", "player=id", "17=41 23=9"),
+    ("900\n700\n400\n100\n", "--format redis", "format=redis", "900=700 400=100"),
+    ("1) \"900\"\n2) \"700\"\n", "--format redis", "format=redis", "900=700"),
+    ("name,time\nada,61.25\nbo,69\n", "--scale 1000", "scale=1000", "ada=61250 bo=69000"),
+    ("name,time\nbo,69\nada,61.25\n", "--scale 1 ", "scale=1", "bo=69 !3"),
+    ("name,time\nada,1:23.456\nbo,1:25.010\n", "--scale", "scale=1000", "ada=83456 bo=85010"),
+    ("ada: 1:23.4\n", "--scale", "scale=10", "ada=834"),
+    ("ada 1:23\n", "--separator", "separator=space scale=1", "ada=83"),
+    ("ada: 12,500,000\n", "--separator colon", "separator=colon", "ada=12500000"),
+    ("bo 9\nada 3 41\n", "--separator space", "separator=space", "bo=9 ada 3=41"),
+    ("41 ada\n9 bo\n", "--score-column", "score=1", "ada=41 bo=9"),
+    (
+        r#"{"easy":[{"name":"ada","score":17}],"hard":[{"name":"bo","score":40}]}"#,
+        "--list \"hard\"",
+        "list=hard",
+        "bo=40",
+    ),
+    (
+        r#"[{"level":1,"top":[["ada",17]]},{"level":2,"top":[["bo",40]]}]"#,
+        "--list \"2.top\"",
+        "list=2.top",
+        "bo=40",
+    ),
+    (r#"{"easy":{"ada":17},"hard":{"bo":40}}"#, "--list \"easy\"", "list=easy", "ada=17"),
+    (
+        r#"{"name":"Week","total":1,"top":[{"name":"ada","score":4}]}"#,
+        "--list \"top\"",
+        "list=top",
+        "ada=4",
+    ),
+    (
+        r#"{"a":{"name":"Sam","score":4},"b":{"name":"Sam","score":9}}"#,
+        "--player-column \"key\"",
+        "player=key",
+        "a=4 b=9",
+    ),
+    (
+        r#"{"members":{"17":{"name":"ada","stars":4,"days":{"1":5}}}}"#,
+        "\"stars\"",
+        "score=stars",
+        "ada=4",
+    ),
+    (r#"[{"name":"ada","elo":2100,"wins":3}]"#, "--score-column \"elo\"", "score=elo", "ada=2100"),
+    (r#"[{"who":{"name":"ada"},"score":4}]"#, "\"who\"", "player=who.name", "ada=4"),
+    ("[[41,17]]", "--player-column", "player=2 score=1", "17=41"),
+];
+
 #[test]
 fn file_with_two_readings_names_the_option_that_decides() {
     let mut wrong = Vec::new();
-    for (file, asked, answer, rows) in [
-        (
-            "Driver,Team,Points\nAda Quill,Red,25\nBo Tern,Red,18\n",
-            "--player-column \"Driver\"",
-            "player=Driver",
-            "Ada Quill=25 Bo Tern=18",
-        ),
-        (
-            "Name,Elo,Wins\nada,2100,3\nbo,1900,40\n",
-            "--score-column \"Elo\"",
-            "score=Elo",
-            "ada=2100 bo=1900",
-        ),
-        ("Name,Rank\nada,1\n", "\"Name\", \"Rank\"", "score=Rank", "ada=1"),
-        (
-            "id,name,score\n17,Sam,41\n23,Sam,9\n",
-            "--player-column \"id\"",
-            "player=id",
-            "17=41 23=9",
-        ),
-        ("900\n700\n400\n100\n", "--format redis", "format=redis", "900=700 400=100"),
-        ("1) \"900\"\n2) \"700\"\n", "--format redis", "format=redis", "900=700"),
-        ("name,time\nada,61.25\nbo,69\n", "--scale 1000", "scale=1000", "ada=61250 bo=69000"),
-        ("name,time\nbo,69\nada,61.25\n", "--scale 1 ", "scale=1", "bo=69 !3"),
-        ("name,time\nada,1:23.456\nbo,1:25.010\n", "--scale", "scale=1000", "ada=83456 bo=85010"),
-        ("ada: 1:23.4\n", "--scale", "scale=10", "ada=834"),
-        ("ada 1:23\n", "--separator", "separator=space scale=1", "ada=83"),
-        ("ada: 12,500,000\n", "--separator colon", "separator=colon", "ada=12500000"),
-        ("bo 9\nada 3 41\n", "--separator space", "separator=space", "bo=9 ada 3=41"),
-        ("41 ada\n9 bo\n", "--score-column", "score=1", "ada=41 bo=9"),
-        (
-            r#"{"easy":[{"name":"ada","score":17}],"hard":[{"name":"bo","score":40}]}"#,
-            "--list \"hard\"",
-            "list=hard",
-            "bo=40",
-        ),
-        (
-            r#"[{"level":1,"top":[["ada",17]]},{"level":2,"top":[["bo",40]]}]"#,
-            "--list \"2.top\"",
-            "list=2.top",
-            "bo=40",
-        ),
-        (r#"{"easy":{"ada":17},"hard":{"bo":40}}"#, "--list \"easy\"", "list=easy", "ada=17"),
-        (
-            r#"{"name":"Week","total":1,"top":[{"name":"ada","score":4}]}"#,
-            "--list \"top\"",
-            "list=top",
-            "ada=4",
-        ),
-        (
-            r#"{"a":{"name":"Sam","score":4},"b":{"name":"Sam","score":9}}"#,
-            "--player-column \"key\"",
-            "player=key",
-            "a=4 b=9",
-        ),
-        (
-            r#"{"members":{"17":{"name":"ada","stars":4,"days":{"1":5}}}}"#,
-            "\"stars\"",
-            "score=stars",
-            "ada=4",
-        ),
-        (
-            r#"[{"name":"ada","elo":2100,"wins":3}]"#,
-            "--score-column \"elo\"",
-            "score=elo",
-            "ada=2100",
-        ),
-        (r#"[{"who":{"name":"ada"},"score":4}]"#, "\"who\"", "player=who.name", "ada=4"),
-        ("[[41,17]]", "--player-column", "player=2 score=1", "17=41"),
-    ] {
+    for &(file, asked, answer, rows) in TWO_READINGS {
         let (question, answered) = (outcome(file, ""), outcome(file, answer));
         if !question.as_ref().is_err_and(|it| it.contains(asked)) || answered.as_deref() != Ok(rows)
         {
@@ -459,6 +452,7 @@ fn written_cell_is_no_formula_with_any_separator() {
 fn pathological_files_parse_in_linear_time() {
     let line = format!("{}x{},1\n", " ".repeat(30_000), "\"".repeat(30_000));
     assert_eq!(read(format!("player,score\n{}", line.repeat(17))).1.len(), 17);
+    assert_eq!(read(format!("[[\"a\",1],{}]", "[#[\n],".repeat(150_000))).1.len(), 1);
     let commas = format!("{}x\n", ",".repeat(60_000));
     for name in ["a".repeat(16_000), "0".repeat(16_000) + "1"] {
         let hints = Hints { player_column: Some(name), ..Hints::default() };

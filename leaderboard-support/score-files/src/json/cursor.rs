@@ -51,7 +51,7 @@ impl Cursor {
 
     /// Goes to the next value, which the caller has to take or to enter.
     pub(super) fn step<R: Read>(&mut self, text: &mut TextReader<R>) -> Result<Step, RowError> {
-        let next = skip_filler(text)?;
+        let next = skip_filler(text, self.open.is_empty())?;
         let line = text.line_number();
         match (next, self.open.last_mut()) {
             (None, None) => Ok(Step::End),
@@ -60,8 +60,7 @@ impl Cursor {
             }
             (Some(b']' | b'}'), _) => {
                 text.next_byte()?;
-                let closed = self.open.pop().map(Step::Closed);
-                closed.map_or_else(|| fatal_error(line, "it has a bracket too many"), Ok)
+                Ok(self.open.pop().map_or(Step::End, Step::Closed))
             }
             (Some(_), None) => Ok(Step::Value(None)),
             (Some(_), Some(parent)) => {
@@ -70,10 +69,10 @@ impl Cursor {
                     return Ok(Step::Value(None));
                 }
                 let key = serde_json::from_str(&take_value(text)?);
-                match (key, skip_filler(text)?) {
+                match (key, skip_filler(text, false)?) {
                     (Ok(key), Some(b':')) => {
                         text.next_byte()?;
-                        skip_filler(text)?;
+                        skip_filler(text, false)?;
                         Ok(Step::Value(Some(key)))
                     }
                     _ => fatal_error(line, "it is not JSON: here should be a key in double quotes"),
@@ -126,12 +125,22 @@ fn is_comment(bytes: &[u8]) -> bool {
     [&b"//"[..], b"#", b"```"].iter().any(|mark| bytes.starts_with(mark))
 }
 
-/// Takes spaces, commas and comments, and returns the byte after them.
-fn skip_filler<R: Read>(text: &mut TextReader<R>) -> Result<Option<u8>, RowError> {
+/// Takes spaces, commas, comments and spare closing brackets, and returns the byte after them.
+fn skip_filler<R: Read>(
+    text: &mut TextReader<R>,
+    is_outside: bool,
+) -> Result<Option<u8>, RowError> {
     loop {
         match text.peek()? {
             Some(b' ' | b'\t' | b'\r' | b'\n' | b',') => drop(text.next_byte()?),
-            Some(_) if is_comment(text.look_ahead()?) => drop(text.next_line()?),
+            Some(b']' | b'}') if is_outside => drop(text.next_byte()?),
+            Some(_) if is_comment(text.look_ahead()?) => {
+                let (line, comment) = text.next_line()?.unwrap_or_default();
+                // `peek_value` would count them, and look far ahead for each short value.
+                if !is_outside && comment.contains(['[', ']', '{', '}', '"']) {
+                    return fatal_error(line, "the comment has a bracket or a quote: remove it");
+                }
+            }
             next => return Ok(next),
         }
     }
