@@ -1,7 +1,7 @@
 //! The difference between two lists, which is small even if a player enters at the top.
 //!
-//! It names only players that are new, have another score, or are gone. All others keep their
-//! order, and shift. It has no ranks: a client with the whole list knows them (`docs/stream.md`).
+//! It names only players that are new, have another score or metadata, or are gone. All others keep
+//! their order, and shift. It has no ranks: a client with the whole list knows them.
 
 use std::collections::{HashMap, HashSet};
 
@@ -9,13 +9,14 @@ use leaderboard_app_state::ranking::standings::Place;
 use serde::Serialize;
 
 use super::list::ListedPlayer;
+use super::messages::serialize_metadata;
 
 /// How to change a list: first remove all named players, then insert the rows one after the other.
 #[derive(Debug, PartialEq, Eq, Serialize)]
 pub(crate) struct Delta<'a> {
     /// Players that are no longer on the list.
     pub(crate) gone: Vec<&'a str>,
-    /// Players that are new on the list or have another place, from the top to the bottom.
+    /// Players that are new on the list or have changed, from the top to the bottom.
     pub(crate) rows: Vec<InsertedRow<'a>>,
 }
 
@@ -26,6 +27,8 @@ pub(crate) struct InsertedRow<'a> {
     pub(crate) at: usize,
     pub(crate) player: &'a str,
     pub(crate) score: i64,
+    #[serde(skip_serializing_if = "Option::is_none", serialize_with = "serialize_metadata")]
+    pub(crate) metadata: Option<&'a str>,
 }
 
 /// The difference between two lists of one ranking; `None` if they are equal.
@@ -33,16 +36,19 @@ pub(crate) struct InsertedRow<'a> {
 /// Places have a fixed order, and are never given twice. So players with the same place on both
 /// lists are in the same order on both, and there is no need to search for common parts.
 pub(crate) fn diff<'a>(
-    before: impl Iterator<Item = (&'a str, Place)>,
+    before: impl Iterator<Item = (&'a str, (Place, Option<&'a str>))>,
     after: &'a [ListedPlayer],
 ) -> Option<Delta<'a>> {
-    let mut before: Vec<(&str, Place)> = before.collect();
-    let were: HashMap<&str, Place> = before.iter().copied().collect();
-    let is_new = |(_, line): &(usize, &ListedPlayer)| were.get(&*line.player) != Some(&line.place);
+    let mut before: Vec<_> = before.collect();
+    let were: HashMap<_, _> = before.iter().copied().collect();
+    let is_new = |(_, line): &(usize, &ListedPlayer)| {
+        were.get(&*line.player) != Some(&(line.place, line.metadata.as_deref()))
+    };
     let rows = after.iter().enumerate().filter(is_new).map(|(at, line)| InsertedRow {
         at,
         player: &line.player,
         score: line.place.score.get(),
+        metadata: line.metadata.as_deref(),
     });
     let rows: Vec<InsertedRow<'_>> = rows.collect();
     // Nobody is new, and the lists have the same length, so nobody is gone.

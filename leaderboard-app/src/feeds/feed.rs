@@ -82,10 +82,12 @@ impl Step {
     fn next(&self, looked: LogIndex, index: LogIndex, list: TopList) -> Option<Self> {
         let mut next = Self { from: self.since..=looked, ..Self::initial(index, list) };
         let (before, after) = (&self.list, &next.list);
-        next.message = if before.origin == after.origin {
-            messages::delta(index, &delta::diff(before.places(), &after.lines)?).into()
-        } else {
-            next.resync(ResyncReason::between(&before.origin, &after.origin))
+        next.message = match ResyncReason::between(&before.origin, &after.origin) {
+            Some(why) => next.resync(why),
+            None if before == after => return None,
+            // A delta finds rows by name, and a sealed season may have rows without one.
+            None if before.origin != after.origin || after.origin.is_sealed() => next.snapshot(),
+            None => messages::delta(index, &delta::diff(before.places(), &after.lines)?).into(),
         };
         Some(next)
     }
@@ -145,8 +147,7 @@ impl Feed {
         state: &State<'_>,
     ) -> Result<Self, NotFound> {
         let (origin, scores) = wanted.find(state)?;
-        let (index, list) =
-            (state.applied().index, TopList::from_scores(origin, scores, wanted.rows));
+        let (index, list) = (state.applied().index, TopList::from_scores(origin, scores, &wanted));
         Ok(Self {
             wanted,
             raft,
@@ -242,7 +243,7 @@ impl Feed {
             let (origin, scores) = self.wanted.find(&state)?;
             let had = digest.replace(scores.digest());
             let is_same = had == *digest && origin == before.list.origin;
-            let list = (!is_same).then(|| TopList::from_scores(origin, scores, self.wanted.rows));
+            let list = (!is_same).then(|| TopList::from_scores(origin, scores, &self.wanted));
             (state.applied().index, list)
         };
         drop(state);
@@ -274,6 +275,8 @@ impl Feed {
             ResumePoint::Step(had) if step.from.contains(&had) => step.message.clone(),
             // This node has applied that entry too, and will soon publish it.
             ResumePoint::Elsewhere(had) if had >= step.index => return None,
+            // The history has no metadata, and no ended seasons.
+            _ if self.wanted.with_metadata || step.list.origin.is_sealed() => step.snapshot(),
             ResumePoint::Step(had) | ResumePoint::Elsewhere(had) => match self.read_state().await {
                 Ok(state) => self.cached_catch_up(&state, had, step),
                 Err(_) => step.resync(ResyncReason::TooOld),
@@ -302,7 +305,10 @@ impl Feed {
             is_same.then(|| scores.top_at(from, self.wanted.rows)).flatten()
         });
         let Some(before) = before else { return step.resync(ResyncReason::TooOld) };
-        match delta::diff(before.into_iter(), &step.list.lines) {
+        match delta::diff(
+            before.into_iter().map(|(name, place)| (name, (place, None))),
+            &step.list.lines,
+        ) {
             Some(delta) => messages::delta(step.index, &delta).into(),
             None => messages::bookmark(step.index, self.raft.leader()).into(),
         }

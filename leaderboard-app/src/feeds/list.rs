@@ -13,9 +13,10 @@ use raft_grpc::{LogIndex, Timestamp};
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Subscription {
     pub(crate) board: BoardId,
-    /// The season's own name, or an alias of the open one (`day`, `current`, …); `None`: all time.
+    /// The season's own name, or an alias (`day`, `current`, `previous`, …); `None`: all time.
     pub(crate) season: Option<String>,
     pub(crate) rows: usize,
+    pub(crate) with_metadata: bool,
 }
 
 /// The identity of a ranking. A list can be updated only to one of the same ranking.
@@ -34,6 +35,13 @@ pub(crate) struct SeasonOrigin {
     /// A name may be used again after the season that had it is forgotten.
     pub(crate) from: Timestamp,
     pub(crate) is_open: bool,
+    pub(crate) is_sealed: bool,
+}
+
+impl RankingId {
+    pub(crate) fn is_sealed(&self) -> bool {
+        self.season.as_ref().is_some_and(|season| season.is_sealed)
+    }
 }
 
 /// There is no such ranking.
@@ -55,8 +63,8 @@ impl Subscription {
             Some(name) => {
                 let season = board.season(name).ok_or(NotFound::Season)?;
                 let (name, from) = (season.name().to_owned(), season.from());
-                let origin = SeasonOrigin { name, from, is_open: season.is_open() };
-                (Some(origin), season.scores())
+                let (is_open, is_sealed) = (season.is_open(), season.seal().is_some());
+                (Some(SeasonOrigin { name, from, is_open, is_sealed }), season.scores())
             }
         };
         Ok((RankingId { created: board.created(), ranking: board.rules().ranking, season }, scores))
@@ -67,8 +75,10 @@ impl Subscription {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ListedPlayer {
     pub(crate) rank: u64,
+    /// Empty if the player was erased from a sealed season.
     pub(crate) player: Arc<str>,
     pub(crate) place: Place,
+    pub(crate) metadata: Option<String>,
 }
 
 /// The first rows of a ranking.
@@ -79,18 +89,27 @@ pub(crate) struct TopList {
 }
 
 impl TopList {
-    /// The first `rows` of these scores.
-    pub(crate) fn from_scores(origin: RankingId, scores: Scores<'_>, rows: usize) -> Self {
-        let lines = scores.rows_at(0).take(rows).map(|row| ListedPlayer {
+    /// The wanted part of these scores.
+    pub(crate) fn from_scores(
+        origin: RankingId,
+        scores: Scores<'_>,
+        wanted: &Subscription,
+    ) -> Self {
+        let lines = scores.rows_at(0).take(wanted.rows).map(|row| ListedPlayer {
             rank: row.rank,
-            player: Arc::from(row.player),
+            player: Arc::from(row.name().unwrap_or_default()),
             place: row.place,
+            // The data of an event is one line.
+            metadata: row
+                .metadata
+                .filter(|_| wanted.with_metadata)
+                .map(|it| it.replace(['\r', '\n'], " ")),
         });
         Self { origin, lines: lines.collect() }
     }
 
-    /// The names and places in it.
-    pub(crate) fn places(&self) -> impl Iterator<Item = (&str, Place)> {
-        self.lines.iter().map(|line| (&*line.player, line.place))
+    /// The names in it, with their places and metadata.
+    pub(crate) fn places(&self) -> impl Iterator<Item = (&str, (Place, Option<&str>))> {
+        self.lines.iter().map(|line| (&*line.player, (line.place, line.metadata.as_deref())))
     }
 }

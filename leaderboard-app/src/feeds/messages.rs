@@ -3,7 +3,8 @@
 use bytes::Bytes;
 use leaderboard_app_state::rules::Ranking;
 use raft_grpc::{LogIndex, NodeId};
-use serde::Serialize;
+use serde::{Serialize, Serializer};
+use serde_json::value::RawValue;
 
 use super::delta::Delta;
 use super::list::{ListedPlayer, NotFound, RankingId, TopList};
@@ -13,6 +14,8 @@ struct SnapshotEvent<'a> {
     index: u64,
     season: &'a str,
     ended: bool,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    sealed: bool,
     ranking: Ranking,
     rows: Vec<Row<'a>>,
 }
@@ -20,21 +23,33 @@ struct SnapshotEvent<'a> {
 #[derive(Serialize)]
 struct Row<'a> {
     rank: u64,
-    player: &'a str,
+    player: Option<&'a str>,
     score: i64,
+    #[serde(skip_serializing_if = "Option::is_none", serialize_with = "serialize_metadata")]
+    metadata: Option<&'a str>,
+}
+
+/// Only JSON is accepted as metadata, but other versions write to the log too: the rest is `null`.
+pub(super) fn serialize_metadata<S: Serializer>(
+    json: &Option<&str>,
+    to: S,
+) -> Result<S::Ok, S::Error> {
+    json.and_then(|json| serde_json::from_str::<&RawValue>(json).ok()).serialize(to)
 }
 
 /// The whole list.
 pub(crate) fn snapshot<'a>(index: LogIndex, list: &'a TopList) -> Vec<u8> {
     let row = |line: &'a ListedPlayer| {
-        let ListedPlayer { rank, player, place } = line;
-        Row { rank: *rank, player, score: place.score.get() }
+        let ListedPlayer { rank, player, place, metadata } = line;
+        let player = Some(&**player).filter(|name| !name.is_empty());
+        Row { rank: *rank, player, score: place.score.get(), metadata: metadata.as_deref() }
     };
     let season = list.origin.season.as_ref();
     let what = SnapshotEvent {
         index: index.0,
         season: season.map_or("all", |season| &season.name),
         ended: season.is_some_and(|season| !season.is_open),
+        sealed: list.origin.is_sealed(),
         ranking: list.origin.ranking,
         rows: list.lines.iter().map(row).collect(),
     };
@@ -85,12 +100,13 @@ pub(crate) enum ResyncReason {
 }
 
 impl ResyncReason {
-    /// Why a list of the first ranking cannot be updated to one of the second.
-    pub(crate) fn between(before: &RankingId, after: &RankingId) -> Self {
-        match (before.created, before.ranking) == (after.created, after.ranking) {
-            true => Self::SeasonOver,
-            false => Self::BoardReplaced,
+    /// Why a list of the first ranking is over. A season that is sealed or reopened goes on.
+    pub(crate) fn between(before: &RankingId, after: &RankingId) -> Option<Self> {
+        if (before.created, before.ranking) != (after.created, after.ranking) {
+            return Some(Self::BoardReplaced);
         }
+        let (before, after) = before.season.as_ref().zip(after.season.as_ref())?;
+        (before.name != after.name || before.is_open && !after.is_open).then_some(Self::SeasonOver)
     }
 }
 

@@ -12,7 +12,7 @@ use leaderboard_app::node::{Node, NodeSettings};
 use leaderboard_app::rules::{RulesChange, SeasonName};
 use leaderboard_app::types::{BoardId, Score};
 use raft_grpc::{LogIndex, LogPosition, NodeConfig, NodeId, RaftHandle, Term, Timestamp};
-use serde_json::json;
+use serde_json::{Value, json};
 use tokio::sync::oneshot;
 
 use crate::client::{Client, Server, TEST_TIMEOUT};
@@ -68,6 +68,8 @@ async fn invalid_or_excess_subscriptions_are_rejected() {
         ("/v1/boards/default/stream?season=day", 404, "unknown_season"),
         ("/v1/boards/a%00b/stream", 422, "invalid_name"),
         ("/v1/boards/default/stream?n=1001", 422, "out_of_range"),
+        ("/v1/boards/default/stream?n=101&metadata=true", 422, "out_of_range"),
+        ("/v1/boards/default/stream?metadata=yes", 422, "out_of_range"),
         ("/v1/boards/default/stream?last_event_id=x", 400, "wrong_type"),
         ("/v1/boards/default/stream?rows=1", 400, "unknown_parameter"),
     ] {
@@ -290,4 +292,88 @@ async fn stream_resumes_through_balancer_after_node_stops() {
     again.read_until_index(missed).await;
     assert_eq!(again.list, [("b".to_owned(), 2), ("a".to_owned(), 1)]);
     stopping.await.unwrap().unwrap();
+}
+
+/// Sends a write below `/v1`, which must succeed.
+async fn write(client: Client, method: &str, path: &str, body: Value) {
+    let body = if body.is_null() { String::new() } else { body.to_string() };
+    let headers = [("content-type", "application/json")];
+    let answer = client.send(method, &format!("/v1/{path}"), &headers, body).await;
+    assert!(answer.status.is_success(), "{method} {path}: {}", answer.json());
+}
+
+/// The data of the next event that is no bookmark, which must have this name.
+async fn expect_event(follower: &mut Subscriber, name: &str) -> Value {
+    loop {
+        let event = follower.next_event().await.unwrap();
+        if event.name != "bookmark" {
+            assert_eq!(event.name, name, "{}", event.data);
+            return event.data;
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn metadata_change_reaches_live_and_resumed_subscribers_that_want_it() {
+    let server = Server::start().await;
+    let (client, target) = (server.client, format!("{DEFAULT}?metadata=true"));
+    let set = |score: i64, metadata: Value| {
+        write(
+            client,
+            "PUT",
+            "boards/default/players/u1",
+            json!({ "score": score, "metadata": metadata }),
+        )
+    };
+    set(5, json!({ "name": "Ann" })).await;
+    let (mut with, mut without) =
+        (subscribe(client, &target).await, subscribe(client, DEFAULT).await);
+    assert_eq!(expect_event(&mut with, "snapshot").await["rows"][0]["metadata"]["name"], "Ann");
+    assert_eq!(expect_event(&mut without, "snapshot").await["rows"][0].get("metadata"), None);
+    let seen = with.seen;
+
+    set(5, json!("A\nB")).await;
+    let renamed = json!([{ "at": 0, "player": "u1", "score": 5, "metadata": "A\nB" }]);
+    assert_eq!(expect_event(&mut with, "delta").await["rows"], renamed);
+    let mut resumed = Subscriber::start(client.0, &target, seen).await.unwrap();
+    assert_eq!(expect_event(&mut resumed, "snapshot").await["rows"][0]["metadata"], "A\nB");
+
+    set(6, Value::Null).await;
+    for follower in [&mut with, &mut without, &mut resumed] {
+        let rows = json!([{ "at": 0, "player": "u1", "score": 6 }]);
+        assert_eq!(expect_event(follower, "delta").await["rows"], rows);
+    }
+    server.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn previous_season_stream_shows_corrections_seal_and_erased_players() {
+    let server = Server::start().await;
+    let (client, target) = (server.client, "/v1/boards/cup/stream?season=previous");
+    write(client, "PUT", "boards/cup", json!({ "season": "spring" })).await;
+    for (player, score) in [("a", 3), ("b", 2)] {
+        write(client, "POST", "boards/cup/scores", json!({ "player": player, "score": score }))
+            .await;
+    }
+    write(client, "PATCH", "boards/cup", json!({ "season": "summer" })).await;
+    let mut follower = subscribe(client, target).await;
+    let first = expect_event(&mut follower, "snapshot").await;
+    assert_eq!((&first["season"], first.get("sealed")), (&json!("spring"), None));
+    write(client, "PUT", "boards/cup/players/c?season=spring", json!({ "score": 1 })).await;
+    assert_eq!(expect_event(&mut follower, "delta").await["rows"][0]["player"], "c");
+    write(client, "POST", "boards/cup/seasons/spring:seal", Value::Null).await;
+    assert_eq!(expect_event(&mut follower, "snapshot").await["sealed"], true);
+    let seen = follower.seen;
+
+    let names = |data: Value| Value::from_iter((0..3).map(|at| data["rows"][at]["player"].clone()));
+    for (erased, left) in [("a", json!([null, "b", "c"])), ("c", json!([null, "b", null]))] {
+        write(client, "DELETE", &format!("players/{erased}"), Value::Null).await;
+        assert_eq!(names(expect_event(&mut follower, "snapshot").await), left);
+        let mut resumed = Subscriber::start(client.0, target, seen).await.unwrap();
+        assert_eq!(names(expect_event(&mut resumed, "snapshot").await), left);
+    }
+    write(client, "POST", "boards/cup/seasons/summer:end", Value::Null).await;
+    assert_eq!(expect_event(&mut follower, "resync").await["why"], "season_over");
+    assert_eq!(expect_event(&mut follower, "snapshot").await["season"], "summer");
+    server.stop().await;
 }

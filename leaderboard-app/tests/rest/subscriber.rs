@@ -88,7 +88,7 @@ impl Subscriber {
 
     fn apply_event(&mut self, event: &Event) {
         let row = |row: &Value| {
-            (row["player"].as_str().unwrap().to_owned(), row["score"].as_i64().unwrap())
+            (row["player"].as_str().unwrap_or_default().to_owned(), row["score"].as_i64().unwrap())
         };
         let rows = event.data["rows"].as_array();
         match &*event.name {

@@ -78,7 +78,7 @@ proptest! {
         before in arb_steps(),
         after in arb_steps(),
     ) {
-        let wanted = Subscription { board: BoardId::new("b").unwrap(), season: None, rows: size };
+        let wanted = Subscription { board: BoardId::new("b").unwrap(), season: None, rows: size, with_metadata: false };
         let mut state = Leaderboard::default();
         let (operator, ranking) = (Some(Operator::Latest), Some(ranking));
         let rules = RulesChange { operator, ranking, ..RulesChange::default() };
@@ -98,7 +98,7 @@ proptest! {
                 apply(state, index, &change);
             }
             let (origin, scores) = wanted.find(state).unwrap();
-            (LogIndex(index), TopList::from_scores(origin, scores, size))
+            (LogIndex(index), TopList::from_scores(origin, scores, &wanted))
         };
         let (was_at, old) = go(&mut state, &before);
         let (is_at, new) = go(&mut state, &after);
@@ -114,7 +114,8 @@ proptest! {
 
         let (_, scores) = wanted.find(&state).unwrap();
         let remembered = scores.top_at(was_at, size).unwrap();
-        prop_assert_eq!(diff(remembered.into_iter(), &new.lines), diff(old.places(), &new.lines));
+        let remembered = remembered.into_iter().map(|(name, place)| (name, (place, None)));
+        prop_assert_eq!(diff(remembered, &new.lines), diff(old.places(), &new.lines));
     }
 }
 
@@ -124,9 +125,14 @@ fn new_top_player_yields_single_row_delta() {
     let mut submit = |index: u64, player: &str, score| {
         let scores = vec![Submission { player, score: Score::new(score).unwrap(), metadata: None }];
         apply(&mut state, index, &Change::Submit { board: "default", season: None, scores });
-        let wanted = Subscription { board: BoardId::default(), season: None, rows: 100 };
+        let wanted = Subscription {
+            board: BoardId::default(),
+            season: None,
+            rows: 100,
+            with_metadata: false,
+        };
         let (origin, scores) = wanted.find(&state).unwrap();
-        TopList::from_scores(origin, scores, 100)
+        TopList::from_scores(origin, scores, &wanted)
     };
     let mut before = None;
     for place in 1..=100 {

@@ -37,6 +37,8 @@ use subscriber::Subscriber;
 /// Maximum and default number of rows in a stream.
 const ROWS_MAX: i64 = 1000;
 const ROWS: i64 = 100;
+/// Keeps a list with metadata, of up to 4 KiB in each row, about as small as one without.
+const ROWS_WITH_METADATA_MAX: i64 = 100;
 
 /// How long a client may have to wait until this node is fresh enough.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
@@ -105,15 +107,31 @@ fn parse_request(
     request_timeout: Duration,
 ) -> Result<StreamRequest, Problem> {
     let deadline = Deadline::from_headers(request.headers(), request_timeout)?;
-    let mut params = Params::from_query(request.uri().query(), &["n", "season", "last_event_id"])?;
+    let allowed = &["n", "season", "metadata", "last_event_id"];
+    let mut params = Params::from_query(request.uri().query(), allowed)?;
     let rows = params.integer("n", 1..=ROWS_MAX)?.unwrap_or(ROWS);
+    let with_metadata = match params.text("metadata")?.as_deref() {
+        None | Some("false") => false,
+        Some("true") if rows <= ROWS_WITH_METADATA_MAX => true,
+        Some(_) => {
+            let detail = format!(
+                "`metadata` must be false, or true with `n` up to {ROWS_WITH_METADATA_MAX}."
+            );
+            return Err(Problem::client_error(Code::OutOfRange, detail));
+        }
+    };
     let rows = usize::try_from(rows).expect("it was checked against 1 to 1000");
     let season = params.text("season")?.filter(|season| season != "all");
     let given = params.integer("last_event_id", 0..=i64::MAX)?;
     // The header is from a browser that reconnects, and newer than its URL.
     let seen = last_event_id(request.headers())?.or(given.map(i64::cast_unsigned)).map(LogIndex);
     let least = parse_min_index(request.headers())?;
-    Ok(StreamRequest { wanted: Subscription { board, season, rows }, seen, least, deadline })
+    Ok(StreamRequest {
+        wanted: Subscription { board, season, rows, with_metadata },
+        seen,
+        least,
+        deadline,
+    })
 }
 
 fn last_event_id(headers: &HeaderMap) -> Result<Option<u64>, Problem> {
@@ -176,6 +194,7 @@ pub(crate) fn describe(document: &mut Document) {
              `resync` ([details](/docs/stream.md)). A client that reconnects with its last `id`, at any node, continues from there.",
         )
         .query("n", "Number of players; default 100.", &rows)
+        .query("metadata", "Whether rows have their metadata; then `n` is at most 100.", &json!({ "type": "boolean" }))
         .query("last_event_id", "For clients that can't set the header `Last-Event-ID`.", &index)
         .header("Last-Event-ID", "The last `id` that the client has seen; overrides the query.", &index)
         .with_min_index()

@@ -58,7 +58,7 @@ impl TestNode {
     fn expected_rows(&self) -> Vec<Row> {
         let state = self.raft.read_stale();
         let (origin, scores) = subscription().find(&state).unwrap();
-        rows(&TopList::from_scores(origin, scores, 100))
+        rows(&TopList::from_scores(origin, scores, &subscription()))
     }
 
     /// A subscriber of the board, and its feed.
@@ -71,7 +71,7 @@ impl TestNode {
 }
 
 fn subscription() -> Subscription {
-    Subscription { board: BoardId::default(), season: None, rows: 100 }
+    Subscription { board: BoardId::default(), season: None, rows: 100, with_metadata: false }
 }
 
 /// The next message; `None` at the end.
