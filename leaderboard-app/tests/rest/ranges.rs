@@ -101,8 +101,10 @@ async fn player_and_batch_lookup_report_ranks() {
         ],
     });
     assert_eq!(group.json(), expected);
-    let twice = client.post_json("/v1/boards/b/players:batchGet", r#"{"players":["a","a"]}"#).await;
-    assert_eq!(twice.json()["code"], "duplicate_parameter");
+    let twice = json!({ "players": ["d", "nobody", "c", "b", "d", "nobody"] }).to_string();
+    assert_eq!(client.post_json("/v1/boards/b/players:batchGet", &twice).await.json(), expected);
+    let none = client.post_json("/v1/boards/b/players:batchGet", r#"{"players":[]}"#).await;
+    assert_eq!(none.json()["players"], json!([]));
 
     client.vote("a", 1).await;
     let removed = client.send("DELETE", "/v1/players/a", &[], "").await;

@@ -122,18 +122,12 @@ pub(super) async fn batch_get_players(
 }
 
 fn read_players(mut params: Params) -> Result<Vec<Player>, Problem> {
-    let names = params.string_list("players", 1..=PLAYERS_MAX)?;
+    let names = params.string_list("players", 0..=PLAYERS_MAX)?;
     let names = names.ok_or_else(|| params.missing_error("players"))?;
-    let mut seen = HashSet::new();
-    let player = |(called, name): &(String, String)| {
-        let player = parse_player(called, name)?;
-        if seen.insert(player.clone()) {
-            return Ok(player);
-        }
-        let detail = format!("`{called}` appears twice.");
-        Err(Problem::client_error(Code::DuplicateParameter, detail))
-    };
-    names.iter().map(player).collect()
+    let players = names.iter().map(|(called, name)| parse_player(called, name));
+    let (mut players, mut seen) = (players.collect::<Result<Vec<_>, _>>()?, HashSet::new());
+    players.retain(|player| seen.insert(player.clone()));
+    Ok(players)
 }
 
 /// The rows in order, each with its rank within the group, by the rules of the board.
@@ -167,7 +161,7 @@ pub(super) fn describe(document: &mut Document) {
         document.operation(&routes::GET_PLAYERS, "getPlayers", "Get several players' ranks");
     let names = json!({
         "type": "array", "items": { "$ref": "#/components/schemas/Name" },
-        "minItems": 1, "maxItems": PLAYERS_MAX, "uniqueItems": true,
+        "maxItems": PLAYERS_MAX,
     });
     let schema = json!({
         "type": "object",
@@ -181,7 +175,7 @@ pub(super) fn describe(document: &mut Document) {
         unknown: vec!["bob"],
     };
     describe_season(group)
-        .with_description("Their ranks on the board, and among each other. Changes nothing.")
+        .with_description("Their ranks on the board, and among each other. A repeated name counts once. Changes nothing.")
         .json_body(
             true,
             &schema,

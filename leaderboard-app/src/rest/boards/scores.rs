@@ -335,7 +335,9 @@ pub(super) fn check_season(name: &str) -> Result<(), Problem> {
             return Ok(());
         }
         Err(SeasonNameError::Reserved) => {
-            "`season` must be the season's own name, as in 2026-W51.".to_owned()
+            "`season` must be the season's own name, as in 2026-W51, which `/seasons` lists: it \
+             keeps a late score out of the next season. Without it, a score counts in all open ones."
+                .to_owned()
         }
     };
     Err(Problem::client_error(Code::InvalidName, detail))
