@@ -165,8 +165,9 @@ impl fmt::Display for ChangeRefusal {
             Self::NoChange => write!(f, "these are the members already"),
             Self::WouldLoseQuorum { ready, needed } => write!(
                 f,
-                "only {ready} of the new voters answer and have most of the log, {needed} are needed: \
-                 let new nodes catch up as learners first"
+                "only {ready} of the voters after this change answer and have most of the log, \
+                 {needed} are needed: start those that are down, and let any new ones catch up as \
+                 learners first"
             ),
         }
     }

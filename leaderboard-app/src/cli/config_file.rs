@@ -54,7 +54,7 @@ pub(super) fn with_file_defaults(
         }
     }
     if let Some(key) = unknown {
-        let what = format!("`{key}` is not an option, or has the wrong type; see --help");
+        let what = explain_unknown(&command, &key);
         return Err(fail(&mut command, ErrorKind::UnknownArgument, &what));
     }
     let matches = command.clone().ignore_errors(true).try_get_matches_from(args).ok();
@@ -75,10 +75,26 @@ pub(super) fn with_file_defaults(
     Ok((command, warnings))
 }
 
+fn find_option<'a>(command: &'a Command, key: &str) -> Option<&'a Arg> {
+    let flag = key.replace('_', "-");
+    command.get_arguments().find(|arg| arg.get_long() == Some(&flag) && flag != "config")
+}
+
+/// The message for a key that was refused, with the tables that have such an option.
+fn explain_unknown(command: &Command, key: &str) -> String {
+    let tables = command.get_subcommands().filter(|it| find_option(it, key).is_some());
+    let tables: Vec<_> = tables.map(|it| format!("[{}]", it.get_name())).collect();
+    let place = match find_option(command, key) {
+        Some(_) => "above the first table".to_owned(),
+        None if !tables.is_empty() => format!("in {}", tables.join(" or ")),
+        None => return format!("`{key}` is not an option, or has the wrong type; see --help"),
+    };
+    format!("`{key}` is in the wrong place, or has the wrong type: it belongs {place}")
+}
+
 /// The option `--key`, if it takes a path, and neither a flag nor a variable overrides the file.
 fn path_option(command: &Command, key: &str, matches: &ArgMatches) -> Option<clap::Id> {
-    let flag = key.replace('_', "-");
-    let option = command.get_arguments().find(|arg| arg.get_long() == Some(&flag))?;
+    let option = find_option(command, key)?;
     let source = matches.value_source(option.get_id().as_str());
     let is_path = option.get_value_parser().type_id() == TypeId::of::<PathBuf>();
     (is_path && source.is_none_or(|it| it == ValueSource::DefaultValue))
@@ -93,9 +109,7 @@ fn with_default(
     value: &Value,
     report: impl FnOnce(String),
 ) -> Command {
-    let flag = key.replace('_', "-");
-    let option =
-        command.get_arguments().find(|arg| arg.get_long() == Some(&flag) && flag != "config");
+    let option = find_option(&command, key);
     let (Some(id), Some(texts)) = (option.map(|arg| arg.get_id().clone()), to_arg_values(value))
     else {
         report(key.to_owned());
