@@ -32,7 +32,10 @@ fn submitted_scores_appear_in_top_and_rank() {
     let receipt: Value = serde_json::from_str(&receipt).unwrap();
     assert_eq!((&receipt["score"], &receipt["rank"]), (&Value::from(-2), &Value::from(2)));
 
-    assert_eq!(run_cli_ok("boards set race --order asc --windows day", &at), "race is there\n");
+    assert_eq!(
+        run_cli_ok("boards set race --order asc --windows day", &at),
+        "race is created as a new board\n"
+    );
     assert_eq!(run_cli_ok("boards set race --capacity 9", &at), "race is changed\n");
     run_cli_ok("submit race bob 7", &at);
     assert_eq!(run_cli_ok("submit race bob 8", &at), "bob stays at 7, rank 1 of 1\n");
@@ -162,6 +165,8 @@ fn run_top_on_response(body: &str, output: &str) -> (Option<i32>, String) {
     let address = listener.local_addr().unwrap().to_string();
     let top = leaderboard(&["top", "b", "-o", output, "--endpoints", &address]).spawn().unwrap();
     let (mut stream, _) = listener.accept().unwrap();
+    // The request for the board's rules fails.
+    drop(listener);
     BufReader::new(&stream).lines().find(|line| line.as_ref().unwrap().is_empty());
     write!(stream, "HTTP/1.1 200 OK\r\ncontent-length: {}\r\n\r\n{body}", body.len()).unwrap();
     let done = top.wait_with_output().unwrap();
@@ -176,5 +181,105 @@ fn top_prints_any_metadata_and_rejects_non_json() {
         let body = format!(r#"{{"of":1,"rows":[{row}]}}"#);
         assert_eq!(run_top_on_response(&body, "json"), (Some(0), format!("{body}\n")));
         assert!(run_top_on_response(&body, "text").1.contains("eve"));
+    }
+}
+
+#[test]
+fn json_output_escapes_terminal_controls() {
+    let body = "{\"metadata\":\"\u{9b}2J\u{202e}é\"}";
+    let escaped = "{\"metadata\":\"\\u009b2J\\u202eé\"}\n";
+    assert_eq!(run_top_on_response(body, "json"), (Some(0), escaped.to_owned()));
+}
+
+#[test]
+fn scores_follow_format_and_decimals_except_in_json() {
+    let data = tempfile::tempdir().unwrap();
+    let (_node, at) = start_single_node(data.path());
+    run_cli_ok("boards create b --operator latest", &at);
+    for (format, decimals, score, shown) in [
+        ("number", 2, -5_i64, "-0.05"),
+        ("number", 9, 9_007_199_254_740_991, "9007199.254740991"),
+        ("time", 0, 59, "0:59"),
+        ("time", 3, -3_723_004, "-1:02:03.004"),
+        ("time", 3, 71_255, "1:11.255"),
+    ] {
+        run_cli_ok(&format!("boards set b --format {format} --decimals {decimals}"), &at);
+        let receipt = run_cli_ok(&format!("submit b ann {score}"), &at);
+        assert_eq!(receipt, format!("ann has {shown}, rank 1 of 1\n"));
+    }
+    assert_eq!(run_cli_ok("top b", &at), "RANK     SCORE  PLAYER\n1     1:11.255  ann\n");
+    assert!(run_cli_ok("rank b ann", &at).starts_with("ann has 1:11.255, "));
+    assert!(run_cli_ok("top b -o json", &at).contains(r#""score":71255"#));
+    let mut watch = ChildProcess::start(leaderboard(&["watch", "b", "--endpoints", &at]));
+    let line = BufReader::new(watch.child.stdout.take().unwrap()).lines().next();
+    assert_eq!(line.unwrap().unwrap(), "1\t1:11.255\tann");
+}
+
+#[test]
+fn season_and_ban_commands_report_their_effects() {
+    let data = tempfile::tempdir().unwrap();
+    let (_node, at) = start_single_node(data.path());
+    for (words, told) in [
+        ("boards create cup --season a", "cup is created as a new board\n"),
+        ("submit cup ann 7", "ann has 7, rank 1 of 1\n"),
+        ("boards set cup --season b", "cup is changed\nseason a has ended\n"),
+        ("seasons reopen cup a", "season a is open\nseason b has ended\n"),
+        ("seasons end cup current", "season a has ended\n"),
+        ("seasons end cup a", "season a had ended already\n"),
+        ("seasons seal cup a --yes", "season a is sealed\n"),
+        ("players ban ann", "ann is banned, and removed from 1 board\n"),
+        ("players bans", "ann\n"),
+        ("players unban ann", "ann may submit scores again\n"),
+        ("players bans -o json", "{\"players\":[]}\n"),
+        ("players remove ann", "ann is removed\n"),
+        ("top cup --season previous", "RANK  SCORE  PLAYER\n1         7  (erased)\n"),
+    ] {
+        assert_eq!(run_cli_ok(words, &at), told, "{words}");
+    }
+    assert!(run_cli_ok("seasons list cup", &at).contains("a       1        sealed  "));
+    assert!(run_cli_ok("boards set cup --seasons-kept 0", &at).contains("season a is discarded"));
+}
+
+#[test]
+fn rule_flags_are_parsed_or_refused_with_example() {
+    let data = tempfile::tempdir().unwrap();
+    let (_node, at) = start_single_node(data.path());
+    let rules = "--utc-offset -03:30 --week-start sunday --seal-after 2h --submission-bounds -5.. \
+                 --season a --season-until 2130-12-31T18:00+09:00";
+    run_cli_ok(&format!("boards create b {rules}"), &at);
+    let shown = run_cli_ok("boards show b", &at);
+    for part in
+        [" -210 (-03:30)\n", " sunday\n", " 7200\n", " -5..\n", "(2130-12-31T09:00:00.000Z)"]
+    {
+        assert!(shown.contains(part), "{part}: {shown}");
+    }
+    run_cli_ok("boards set b --season-until never --seal-after never", &at);
+    assert!(run_cli_ok("boards show b -o json", &at).contains(r#""season_until_ms":null"#));
+    for (words, code, told) in [
+        ("boards create b", 1, "`leaderboard boards set` changes"),
+        ("boards set b --utc-offset 9", 2, "+09:00"),
+        ("boards set b --season-until 2130-12-31T18:00", 2, "offset"),
+        ("boards set b --season-until 2130-02-30T18:00Z", 2, "a date"),
+        ("boards set b --seal-after 1w", 2, "1h"),
+        ("boards set b --bounds 5", 2, "0..100"),
+        ("seasons seal b a --yes", 1, "has ended"),
+        ("submit b ann 1 --season week", 1, "own name"),
+    ] {
+        let (found, _, stderr) = run_cli(words, std::slice::from_ref(&at));
+        assert!(found == Some(code) && stderr.contains(told), "{words}: {found:?} {stderr}");
+    }
+}
+
+#[test]
+fn misplaced_config_key_is_refused_with_its_table() {
+    let data = tempfile::tempdir().unwrap();
+    let file = data.path().join("options.toml");
+    for (text, told) in
+        [("[node]\nlog-format = 'json'", "above the first table"), ("cluster = 'a'", "[node]")]
+    {
+        std::fs::write(&file, text).unwrap();
+        let command = leaderboard(&["completions", "bash", "--config", file.to_str().unwrap()]);
+        let (code, stderr) = crate::running::run(command);
+        assert!(code == Some(2) && stderr.contains(told), "{text}: {stderr}");
     }
 }

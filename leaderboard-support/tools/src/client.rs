@@ -9,7 +9,7 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::header::{AUTHORIZATION, CONTENT_TYPE};
+use http::header::{AUTHORIZATION, CONTENT_TYPE, IF_NONE_MATCH};
 use http::request::Builder;
 use http::uri::PathAndQuery;
 use http::{HeaderValue, Method, Request, Response, StatusCode, Uri};
@@ -44,6 +44,8 @@ pub(crate) struct Client {
     /// The user has given no addresses, so these are the defaults.
     pub(crate) guessing: bool,
     key: Option<ApiKey>,
+    /// Whether a `PUT` must not replace what exists.
+    create_only: bool,
 }
 
 /// An API key as a header value. It is never printed.
@@ -69,7 +71,7 @@ impl Client {
         let connector = Connector::new(CONNECT_TIMEOUT, authorities);
         // A new connection for each request, because an idle one might be closed in the meantime.
         let http = build_pool(&connector, 0);
-        Self { http, connector, endpoints, timeout, guessing, key }
+        Self { http, connector, endpoints, timeout, guessing, key, create_only: false }
     }
 
     /// The launcher's client: each request names its address and its time limit, and connections
@@ -82,6 +84,11 @@ impl Client {
     /// The same client, but it keeps up to `count` connections to each address.
     pub(crate) fn with_pool_size(&self, count: usize) -> Self {
         Self { http: build_pool(&self.connector, count), ..self.clone() }
+    }
+
+    /// The same client, but its `PUT` only creates.
+    pub(crate) fn create_only(&self) -> Self {
+        Self { create_only: true, ..self.clone() }
     }
 
     /// Sends one request to one address. With an idempotency key, it can be sent again, and takes
@@ -114,6 +121,9 @@ impl Client {
             Request::builder().method(method).header("request-timeout", timeout_header(limit));
         if let Some(key) = key {
             request = request.header("idempotency-key", key);
+        }
+        if self.create_only {
+            request = request.header(IF_NONE_MATCH, "*");
         }
         if body.is_some() {
             request = request.header(CONTENT_TYPE, "application/json");

@@ -5,7 +5,7 @@ use futures_util::future::LocalBoxFuture;
 
 use crate::admin::{backup, members, snapshot, status, transfer};
 use crate::exit::Failure;
-use crate::scores::{bench, boards, export, import, players, submit, watch};
+use crate::scores::{bench, boards, export, import, players, seasons, submit, watch};
 
 /// A command for a running cluster, for a program to flatten into its own subcommands.
 #[derive(Debug, Subcommand)]
@@ -28,7 +28,9 @@ pub enum ClientCommand {
     Backup(backup::BackupArgs),
     /// List, create, change and delete boards
     Boards(boards::BoardsArgs),
-    /// Correct scores and names, and remove players
+    /// List, end, seal and reopen the seasons of a board
+    Seasons(seasons::SeasonsArgs),
+    /// Correct scores and names, and remove or ban players
     #[command(alias = "scores")]
     Players(players::PlayersArgs),
     /// Submit a score
@@ -65,6 +67,7 @@ impl ClientCommand {
             Self::Snapshot(args) => Box::pin(snapshot::run(args)),
             Self::Backup(args) => Box::pin(backup::backup(args)),
             Self::Boards(args) => Box::pin(boards::boards(args)),
+            Self::Seasons(args) => Box::pin(seasons::seasons(args)),
             Self::Players(args) => Box::pin(players::players(args)),
             Self::Submit(args) => Box::pin(submit::submit(args)),
             Self::Import(args) => Box::pin(import::import(args)),

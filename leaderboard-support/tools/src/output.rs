@@ -27,6 +27,11 @@ pub(crate) fn print_line(line: &str) {
     }
 }
 
+/// Writes a line of JSON, in which a terminal finds nothing to obey.
+pub(crate) fn print_json(json: &impl ToString) {
+    print_line(&crate::client::view::escape_json(&json.to_string()));
+}
+
 /// Writes a line about the progress to standard error.
 pub(crate) fn print_progress(line: &str) {
     let _ = console::write(std::io::stderr(), format!("{line}\n").as_bytes());

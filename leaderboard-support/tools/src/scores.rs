@@ -5,5 +5,8 @@ pub(crate) mod boards;
 pub(crate) mod export;
 pub(crate) mod import;
 pub(crate) mod players;
+mod rules;
+pub(crate) mod seasons;
+mod style;
 pub(crate) mod submit;
 pub(crate) mod watch;

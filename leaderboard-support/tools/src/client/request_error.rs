@@ -77,7 +77,8 @@ fn advice(refusal: &Refusal) -> &'static str {
         "unknown_board" => {
             "`leaderboard boards list` shows all boards, and `boards set` creates one."
         }
-        "unknown_season" => "A season is day, week, month, current, or the name of a season.",
+        "unknown_season" => "`leaderboard seasons list BOARD` shows the seasons of a board.",
+        "board_exists" => "`leaderboard boards set` changes its rules.",
         "last_voter" => "Add another node first, with `leaderboard members add`.",
         "not_a_voter" => "`leaderboard members promote` makes a learner a voter.",
         "would_lose_quorum" => {

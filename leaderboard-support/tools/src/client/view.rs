@@ -180,6 +180,19 @@ pub(crate) fn sanitize(text: &str) -> String {
     text.chars().map(|c| if c.is_control() || is_invisible(c) { '\u{fffd}' } else { c }).collect()
 }
 
+/// The same JSON, with escapes for the characters that [`sanitize`] replaces. JSON itself demands
+/// them only below U+0020.
+pub(crate) fn escape_json(json: &str) -> String {
+    let mut escaped = String::with_capacity(json.len());
+    for c in json.chars() {
+        match c >= ' ' && c.is_control() || is_invisible(c) {
+            true => escaped += &format!("\\u{:04x}", u32::from(c)),
+            false => escaped.push(c),
+        }
+    }
+    escaped
+}
+
 /// Characters that change the direction of text, separators, and characters without width. Joiners
 /// are allowed, because emoji and some scripts need them.
 const fn is_invisible(c: char) -> bool {

@@ -7,15 +7,17 @@ use clap::{Args, Subcommand};
 use http::Method;
 use leaderboard_app_http::duration::format_duration;
 use serde::Deserialize;
-use serde_json::{Map, Value, json};
+use serde_json::Value;
 
+use super::rules::{RulesArgs, rules_table};
+use super::seasons::{Effects, list_seasons};
 use super::submit::{from_json, new_idempotency_key, parse_name, percent_encode};
 use crate::client::Client;
 use crate::client::args::EndpointArgs;
 use crate::client::view::sanitize;
-use crate::exit::{BAD_USAGE, FAILED, Failure};
-use crate::output::table::{format_table, format_timestamp, or_dash};
-use crate::output::{Output, console, print_line, print_progress as tell};
+use crate::exit::{FAILED, Failure};
+use crate::output::table::{format_table, or_dash};
+use crate::output::{Output, console, print_json, print_line, print_progress as tell};
 
 const SET_HELP: &str = "\
 Creates the board, or changes only the given rules of an existing one. --operator,
@@ -26,7 +28,9 @@ Examples:
   leaderboard boards set race --operator best --order asc
   leaderboard boards set arcade --windows day,week,month --capacity 100000
   leaderboard boards set arcade --season spring      ends the current season
-  leaderboard boards set race --rules '{\"bounds\":{\"min\":0,\"max\":3600000}}'";
+  leaderboard boards set race --format time --decimals 3 --bounds 0..3600000
+  leaderboard boards set race --utc-offset +09:00 --week-start sunday --seal-after 1h
+  leaderboard boards set cup --season final --season-until '2030-12-31 18:00 +09:00'";
 
 const RESET_TIME_HELP: &str = "\
 If a node's clock was ahead while it led, a day, week or month may have begun too
@@ -52,7 +56,16 @@ enum BoardsCommand {
         #[arg(short, long, value_name = "FORMAT", default_value = "text")]
         output: Output,
     },
-    /// List the seasons of a board: those that are open, then those that have ended
+    /// Show all rules of a board
+    Show {
+        /// The board
+        #[arg(value_name = "BOARD", value_parser = parse_name)]
+        board: String,
+        /// Output format
+        #[arg(short, long, value_name = "FORMAT", default_value = "text")]
+        output: Output,
+    },
+    /// The same as `leaderboard seasons list`
     Seasons {
         /// The board
         #[arg(value_name = "BOARD", value_parser = parse_name)]
@@ -60,6 +73,14 @@ enum BoardsCommand {
         /// Output format
         #[arg(short, long, value_name = "FORMAT", default_value = "text")]
         output: Output,
+    },
+    /// Create a board; fails if it exists
+    Create {
+        /// The board
+        #[arg(value_name = "BOARD", value_parser = parse_name)]
+        board: String,
+        #[command(flatten)]
+        rules: Box<RulesArgs>,
     },
     /// Create a board, or change its rules
     #[command(after_help = SET_HELP)]
@@ -87,32 +108,6 @@ enum BoardsCommand {
     ResetTime,
 }
 
-/// Options for a board's rules. The nodes check the values, so that newer nodes can accept more.
-#[derive(Clone, Debug, Args)]
-struct RulesArgs {
-    /// How scores of one player combine: best, latest, sum, min, max or first
-    #[arg(long, value_name = "OPERATOR")]
-    operator: Option<String>,
-    /// Order of the ranking: desc (high scores first) or asc
-    #[arg(long, value_name = "ORDER")]
-    order: Option<String>,
-    /// How equal scores are ranked: ordinal, competition or dense
-    #[arg(long, value_name = "RANKING")]
-    ranking: Option<String>,
-    /// Keep only this many of the best players
-    #[arg(long, value_name = "N")]
-    capacity: Option<u64>,
-    /// Also keep separate rankings for: day, week, month
-    #[arg(long, value_name = "WINDOW,…", value_delimiter = ',')]
-    windows: Option<Vec<String>>,
-    /// Start a season with this name, and end the current one
-    #[arg(long, value_name = "NAME")]
-    season: Option<String>,
-    /// Any of the board's rules, as JSON; a node's /docs page lists them
-    #[arg(long, value_name = "JSON", value_parser = parse_json_object)]
-    rules: Option<Map<String, Value>>,
-}
-
 #[derive(Deserialize)]
 struct Boards {
     boards: Vec<Board>,
@@ -130,66 +125,43 @@ struct Board {
     season: Option<String>,
 }
 
-#[derive(Deserialize)]
-struct Seasons {
-    seasons: Vec<Season>,
-}
-
-#[derive(Deserialize)]
-struct Season {
-    season: String,
-    open: bool,
-    from_ms: u64,
-    until_ms: Option<u64>,
-    players: u64,
-}
-
 pub(crate) async fn boards(args: &BoardsArgs) -> Result<(), Failure> {
     let client = args.endpoints.client()?;
-    let path = |board: &str| format!("/v1/boards/{}", percent_encode(board));
     match &args.what {
         BoardsCommand::List { output } => {
             let said = client.request(&Method::GET, "/v1/boards", None, None).await?;
             match output {
-                Output::Json => print_line(&said.to_string()),
+                Output::Json => print_json(&said),
                 Output::Text => print_line(&boards_table(&from_json(said)?)),
             }
         }
-        BoardsCommand::Seasons { board, output } => {
-            let path = format!("{}/seasons", path(board));
-            let said = client.request(&Method::GET, &path, None, None).await?;
+        BoardsCommand::Show { board, output } => {
+            let said = client.request(&Method::GET, &board_path(board), None, None).await?;
             match output {
-                Output::Json => print_line(&said.to_string()),
-                Output::Text => print_line(&seasons_table(&from_json(said)?)),
+                Output::Json => print_json(&said),
+                Output::Text => print_line(&rules_table(&from_json(said)?)),
             }
         }
+        BoardsCommand::Seasons { board, output } => list_seasons(&client, board, *output).await?,
+        BoardsCommand::Create { board, rules } => create(&client, board, &rules.to_json()?).await?,
         BoardsCommand::Set { board, like, rules } => {
             let mut rules = rules.to_json()?;
             if let (Some(like), Value::Object(rules)) = (like, &mut rules) {
-                let other = client.request(&Method::GET, &path(like), None, None).await?;
+                let other = client.request(&Method::GET, &board_path(like), None, None).await?;
                 for (name, rule) in from_json::<Map<String, Value>>(other)? {
                     if !["board", "players", "created_index"].contains(&&*name) {
                         rules.entry(name).or_insert(rule);
                     }
                 }
             }
-            // Rules that are not given stay as they are, or get their defaults on a new board.
-            let there = client.request(&Method::GET, "/v1/boards", None, None).await?;
-            let there: Boards = from_json(there)?;
-            let is_there = there.boards.iter().any(|it| it.board == *board);
-            let method = if is_there { Method::PATCH } else { Method::PUT };
-            client
-                .request(&method, &path(board), Some(&rules), Some(&new_idempotency_key()))
-                .await?;
-            print_line(&format!("{board} is {}", if is_there { "changed" } else { "there" }));
+            set(&client, board, &rules).await?;
         }
         BoardsCommand::Delete { board, yes } => {
-            if !yes && console::is_terminal(&io::stdin()) && !prompt_confirmation(board) {
-                let message = format!("{} stays as it is", sanitize(board));
-                return Err(Failure { exit_code: FAILED, message });
+            if !yes {
+                confirm(board, &format!("This deletes {board} and all of its scores, for good."))?;
             }
             client
-                .request(&Method::DELETE, &path(board), None, Some(&new_idempotency_key()))
+                .request(&Method::DELETE, &board_path(board), None, Some(&new_idempotency_key()))
                 .await?;
             print_line(&format!("{board} is deleted"));
         }
@@ -198,12 +170,41 @@ pub(crate) async fn boards(args: &BoardsArgs) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Asks for the name of the board, which nobody types by mistake.
-fn prompt_confirmation(board: &str) -> bool {
-    let shown = sanitize(board);
-    tell(&format!("This deletes {shown} and all of its scores, for good. Type its name to go on:"));
+pub(super) fn board_path(board: &str) -> String {
+    format!("/v1/boards/{}", percent_encode(board))
+}
+
+async fn create(client: &Client, board: &str, rules: &Value) -> Result<(), Failure> {
+    let (client, key) = (client.create_only(), new_idempotency_key());
+    client.request(&Method::PUT, &board_path(board), Some(rules), Some(&key)).await?;
+    print_line(&format!("{} is created as a new board", sanitize(board)));
+    Ok(())
+}
+
+/// Rules that are not given stay as they are, or get their defaults on a new board.
+async fn set(client: &Client, board: &str, rules: &Value) -> Result<(), Failure> {
+    let there: Boards = from_json(client.request(&Method::GET, "/v1/boards", None, None).await?)?;
+    if !there.boards.iter().any(|it| it.board == board) {
+        return create(client, board, rules).await;
+    }
+    let key = new_idempotency_key();
+    let said = client.request(&Method::PATCH, &board_path(board), Some(rules), Some(&key)).await?;
+    print_line(&format!("{} is changed", sanitize(board)));
+    from_json::<Effects>(said)?.print();
+    Ok(())
+}
+
+/// Asks a person at a terminal for the name, which nobody types by mistake.
+pub(super) fn confirm(name: &str, warning: &str) -> Result<(), Failure> {
+    if !console::is_terminal(&io::stdin()) {
+        return Ok(());
+    }
+    tell(&format!("{} Type its name to go on:", sanitize(warning)));
     let mut typed = String::new();
-    io::stdin().read_line(&mut typed).is_ok() && typed.trim_end_matches(['\r', '\n']) == board
+    if io::stdin().read_line(&mut typed).is_ok() && typed.trim_end_matches(['\r', '\n']) == name {
+        return Ok(());
+    }
+    Err(Failure { exit_code: FAILED, message: format!("{} stays as it is", sanitize(name)) })
 }
 
 /// Tries the leader first: only it knows the clocks of all nodes.
@@ -240,42 +241,4 @@ fn boards_table(Boards { boards }: &Boards) -> String {
     });
     let head = ["BOARD", "PLAYERS", "OPERATOR", "ORDER", "RANKING", "CAPACITY", "SEASONS"];
     format_table(&head, &rows.collect::<Vec<_>>())
-}
-
-fn seasons_table(Seasons { seasons }: &Seasons) -> String {
-    let rows = seasons.iter().map(|it| {
-        vec![
-            it.season.clone(),
-            it.players.to_string(),
-            if it.open { "open" } else { "ended" }.to_owned(),
-            format_timestamp(it.from_ms),
-            or_dash(it.until_ms.map(format_timestamp)),
-        ]
-    });
-    format_table(&["SEASON", "PLAYERS", "STATE", "FROM", "UNTIL"], &rows.collect::<Vec<_>>())
-}
-
-impl RulesArgs {
-    fn to_json(&self) -> Result<Value, Failure> {
-        let mut rules = self.rules.clone().unwrap_or_default();
-        for (name, value) in [
-            ("operator", self.operator.as_ref().map(|it| json!(it))),
-            ("order", self.order.as_ref().map(|it| json!(it))),
-            ("ranking", self.ranking.as_ref().map(|it| json!(it))),
-            ("capacity", self.capacity.map(|it| json!(it))),
-            ("windows", self.windows.as_ref().map(|it| json!(it))),
-            ("season", self.season.as_ref().map(|it| json!(it))),
-        ] {
-            let Some(value) = value else { continue };
-            if rules.insert(name.to_owned(), value).is_some() {
-                let message = format!("--{name} and --rules both set {name}");
-                return Err(Failure { exit_code: BAD_USAGE, message });
-            }
-        }
-        Ok(Value::Object(rules))
-    }
-}
-
-fn parse_json_object(text: &str) -> Result<Map<String, Value>, String> {
-    serde_json::from_str(text).map_err(|error| format!("it must be a JSON object: {error}"))
 }

@@ -1,19 +1,22 @@
-//! `leaderboard players`: corrects scores and names, and removes players.
+//! `leaderboard players`: corrects scores and names, and removes and bans players.
 
 use clap::{Args, Subcommand};
 use http::Method;
+use serde::Deserialize;
 use serde_json::json;
 
+use super::style::ScoreStyle;
 use super::submit::{ScoreArgs, format_receipt, new_idempotency_key, parse_name, percent_encode};
+use crate::client::Client;
 use crate::client::args::EndpointArgs;
 use crate::client::view::sanitize;
 use crate::exit::Failure;
-use crate::output::print_line;
+use crate::output::{Output, print_json, print_line};
 
 const SET_HELP: &str = "\
 The board's rules don't matter: the player has exactly this score afterwards. Only one
 ranking changes: that of all time, or with --season that of a season, which may have
-ended.
+ended. A changed score loses its metadata, unless you give --metadata again.
 
 Examples:
   leaderboard players set race alice 71250
@@ -78,6 +81,30 @@ enum PlayersCommand {
         #[arg(long, value_name = "SEASON", value_parser = parse_name, requires = "board")]
         season: Option<String>,
     },
+    /// Remove a player from all open rankings for good, and refuse further scores
+    Ban {
+        /// Name of the player
+        #[arg(value_name = "PLAYER", value_parser = parse_name)]
+        player: String,
+    },
+    /// Lift a ban. The removed scores do not come back
+    Unban {
+        /// Name of the player
+        #[arg(value_name = "PLAYER", value_parser = parse_name)]
+        player: String,
+    },
+    /// List the banned players
+    Bans {
+        /// Output format
+        #[arg(short, long, value_name = "FORMAT", default_value = "text")]
+        output: Output,
+    },
+}
+
+#[derive(Deserialize)]
+struct BansPage {
+    players: Vec<String>,
+    next: Option<String>,
 }
 
 pub(crate) async fn players(args: &PlayersArgs) -> Result<(), Failure> {
@@ -88,6 +115,7 @@ pub(crate) async fn players(args: &PlayersArgs) -> Result<(), Failure> {
         format!("/v1/boards/{board}/players/{player}{}", season.unwrap_or_default())
     };
     let everywhere = |player: &str| format!("/v1/players/{}", percent_encode(player));
+    let ban = |player: &str| format!("/v1/bans/{}", percent_encode(player));
     let (method, path, body) = match &args.what {
         PlayersCommand::Set { new, season } => {
             let body = json!({ "score": new.score, "metadata": new.metadata });
@@ -100,18 +128,45 @@ pub(crate) async fn players(args: &PlayersArgs) -> Result<(), Failure> {
             Some(board) => (Method::DELETE, on_board(board, player, season), None),
             None => (Method::DELETE, everywhere(player), None),
         },
+        PlayersCommand::Ban { player } => (Method::PUT, ban(player), None),
+        PlayersCommand::Unban { player } => (Method::DELETE, ban(player), None),
+        PlayersCommand::Bans { output } => return list_bans(&client, *output).await,
     };
     let said = client.request(&method, &path, body.as_ref(), Some(&new_idempotency_key())).await?;
     print_line(&match &args.what {
-        PlayersCommand::Set { .. } => {
+        PlayersCommand::Set { new, .. } => {
             // Maybe the name has a mistake.
             let is_new = said["previous"].is_null();
-            format_receipt(said)? + if is_new { ", and was not there before" } else { "" }
+            let style = ScoreStyle::fetch(&client, &new.board).await;
+            format_receipt(said, style)? + if is_new { ", and was not there before" } else { "" }
         }
         PlayersCommand::Rename { player, to } => {
             format!("{} is {} now", sanitize(player), sanitize(to))
         }
         PlayersCommand::Remove { player, .. } => format!("{} is removed", sanitize(player)),
+        PlayersCommand::Ban { player } => {
+            // None if the name has a mistake.
+            let boards = said["boards"].as_u64().unwrap_or_default();
+            let plural = if boards == 1 { "" } else { "s" };
+            format!("{} is banned, and removed from {boards} board{plural}", sanitize(player))
+        }
+        PlayersCommand::Unban { player } => format!("{} may submit scores again", sanitize(player)),
+        PlayersCommand::Bans { .. } => return Ok(()),
     });
+    Ok(())
+}
+
+async fn list_bans(client: &Client, output: Output) -> Result<(), Failure> {
+    let (mut players, mut next) = (Vec::new(), Some("bans".to_owned()));
+    while let Some(path) = next {
+        let page: BansPage =
+            client.request_as(&Method::GET, &format!("/v1/{path}"), None, None).await?;
+        players.extend(page.players);
+        next = page.next;
+    }
+    match output {
+        Output::Json => print_json(&json!({ "players": players })),
+        Output::Text => players.iter().for_each(|player| print_line(&sanitize(player))),
+    }
     Ok(())
 }

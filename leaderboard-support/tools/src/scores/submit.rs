@@ -9,11 +9,13 @@ use serde::Deserialize;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
+use super::style::ScoreStyle;
+use crate::client::Client;
 use crate::client::args::EndpointArgs;
 use crate::client::view::sanitize;
 use crate::exit::{FAILED, Failure};
 use crate::output::table::format_table;
-use crate::output::{Output, print_line, print_progress};
+use crate::output::{Output, print_json, print_line, print_progress};
 
 /// Characters that need no escape in a path segment or a query.
 const PLAIN: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
@@ -21,7 +23,8 @@ const PLAIN: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_'
 pub(crate) const SUBMIT_HELP: &str = "\
 The board's rules decide how the score counts: for instance it is added, or replaces
 a lower one. The command returns when a majority of nodes has the score on disk. A
-lost response is retried, and the score still counts once.
+lost response is retried, and the score still counts once. SCORE is always whole: on
+a board with --format time --decimals 3, 71255 is shown as 1:11.255.
 
 Examples:
   leaderboard submit default alice 10
@@ -52,7 +55,8 @@ pub(crate) struct ScoreArgs {
     /// A whole number from -9007199254740991 to 9007199254740991
     #[arg(value_name = "SCORE", value_parser = parse_score, allow_negative_numbers = true)]
     pub(crate) score: i64,
-    /// JSON to store with the score; the board limits its size
+    /// JSON to store with the score; the board limits its size. A changed score without it loses
+    /// its metadata
     #[arg(long, value_name = "JSON", value_parser = parse_metadata)]
     pub(crate) metadata: Option<Value>,
 }
@@ -81,7 +85,7 @@ pub(crate) struct RankingArgs {
     /// The board
     #[arg(value_name = "BOARD", value_parser = parse_name)]
     pub(crate) board: String,
-    /// day, week, month, current, or a season's name [default: all time]
+    /// day, week, month, current, previous, or a season's name [default: all time]
     #[arg(long, value_name = "SEASON")]
     pub(crate) season: Option<String>,
     /// Output format
@@ -120,8 +124,16 @@ pub(crate) struct RankArgs {
 #[derive(Debug, Deserialize)]
 pub(crate) struct Row {
     pub(crate) rank: u64,
-    pub(crate) player: String,
+    /// `None` if the player was erased from a sealed season.
+    pub(crate) player: Option<String>,
     pub(crate) score: i64,
+}
+
+impl Row {
+    /// The name for a terminal.
+    pub(super) fn name(&self) -> String {
+        sanitize(self.player.as_deref().unwrap_or("(erased)"))
+    }
 }
 
 #[derive(Deserialize)]
@@ -141,18 +153,18 @@ struct Receipt {
 }
 
 /// The message about a submitted or corrected score.
-pub(crate) fn format_receipt(said: Value) -> Result<String, Failure> {
+pub(super) fn format_receipt(said: Value, style: ScoreStyle) -> Result<String, Failure> {
     let Receipt { player, previous, score, improved, rank, of } = from_json(said)?;
-    let player = sanitize(&player);
+    let (player, shown) = (sanitize(&player), style.format(score));
     Ok(match (rank, previous) {
         (None, _) => format!(
             "{player} is not on the board, which keeps only the {of} best \
             players"
         ),
         (Some(rank), Some(before)) if !improved && before == score => {
-            format!("{player} stays at {score}, rank {rank} of {of}")
+            format!("{player} stays at {shown}, rank {rank} of {of}")
         }
-        (Some(rank), _) => format!("{player} has {score}, rank {rank} of {of}"),
+        (Some(rank), _) => format!("{player} has {shown}, rank {rank} of {of}"),
     })
 }
 
@@ -177,10 +189,10 @@ pub(crate) async fn submit(args: &SubmitArgs) -> Result<(), Failure> {
     let path = format!("/v1/boards/{}/scores", percent_encode(&args.new.board));
     let said = client.request(&Method::POST, &path, Some(&body), Some(&key)).await?;
     if args.output == Output::Json {
-        print_line(&said.to_string());
+        print_json(&said);
         return Ok(());
     }
-    print_line(&format_receipt(said)?);
+    print_line(&format_receipt(said, ScoreStyle::fetch(&client, &args.new.board).await)?);
     Ok(())
 }
 
@@ -188,7 +200,7 @@ pub(crate) async fn top(args: &TopArgs) -> Result<(), Failure> {
     let client = args.endpoints.client()?;
     let path = args.ranking.path(&format!("top?n={}", args.n));
     let said: Box<RawValue> = client.request_as(&Method::GET, &path, None, None).await?;
-    args.ranking.show(&said, None)
+    args.ranking.show(&client, &said, None).await
 }
 
 pub(crate) async fn rank(args: &RankArgs) -> Result<(), Failure> {
@@ -197,17 +209,18 @@ pub(crate) async fn rank(args: &RankArgs) -> Result<(), Failure> {
     if let Some(around) = args.around {
         let path = args.ranking.path(&format!("{player}/around?above={around}&below={around}"));
         let said: Box<RawValue> = client.request_as(&Method::GET, &path, None, None).await?;
-        return args.ranking.show(&said, Some(&args.player));
+        return args.ranking.show(&client, &said, Some(&args.player)).await;
     }
     let said: Box<RawValue> =
         client.request_as(&Method::GET, &args.ranking.path(&player), None, None).await?;
     if args.ranking.output == Output::Json {
-        print_line(&to_json_line(&said));
+        print_json(&to_json_line(&said));
         return Ok(());
     }
-    let PlayerRank { row: Row { rank, player, score }, of, percentile } =
+    let PlayerRank { row, of, percentile } =
         serde_json::from_str(said.get()).map_err(|_| unexpected_response())?;
-    let player = sanitize(&player);
+    let style = ScoreStyle::fetch(&client, &args.ranking.board).await;
+    let (player, score, rank) = (row.name(), style.format(row.score), row.rank);
     print_line(&format!(
         "{player} has {score}, rank {rank} of {of}, at least as good as {percentile:.1} % of the \
          players"
@@ -231,9 +244,14 @@ impl RankingArgs {
         format!("/v1/boards/{}/{what}{}", percent_encode(&self.board), season.unwrap_or_default())
     }
 
-    fn show(&self, said: &RawValue, marked: Option<&str>) -> Result<(), Failure> {
+    async fn show(
+        &self,
+        client: &Client,
+        said: &RawValue,
+        marked: Option<&str>,
+    ) -> Result<(), Failure> {
         if self.output == Output::Json {
-            print_line(&to_json_line(said));
+            print_json(&to_json_line(said));
             return Ok(());
         }
         let Rows { of, rows: players } =
@@ -242,7 +260,7 @@ impl RankingArgs {
             print_progress("nobody has a score yet");
             return Ok(());
         }
-        print_line(&ranking_table(&players, marked));
+        print_line(&ranking_table(&players, marked, ScoreStyle::fetch(client, &self.board).await));
         if of > players.len() as u64 {
             print_progress(&format!("{} of {of} players", players.len()));
         }
@@ -251,12 +269,16 @@ impl RankingArgs {
 }
 
 /// Formats players as a table, and marks one of them.
-pub(crate) fn ranking_table(players: &[Row], marked: Option<&str>) -> String {
-    let widths = players.iter().map(|row| row.score.to_string().len());
+pub(super) fn ranking_table(players: &[Row], marked: Option<&str>, style: ScoreStyle) -> String {
+    let widths = players.iter().map(|row| style.format(row.score).len());
     let width = widths.max().unwrap_or_default().max("SCORE".len());
-    let cells = players.iter().map(|Row { rank, player, score }| {
-        let mark = if marked == Some(player) { " ◀" } else { "" };
-        vec![rank.to_string(), format!("{score:>width$}"), format!("{player}{mark}")]
+    let cells = players.iter().map(|row| {
+        let mark = if marked.is_some() && marked == row.player.as_deref() { " ◀" } else { "" };
+        vec![
+            row.rank.to_string(),
+            format!("{:>width$}", style.format(row.score)),
+            row.name() + mark,
+        ]
     });
     // Numbers come first: they line up whatever script the names are in.
     format_table(&["RANK", &format!("{:>width$}", "SCORE"), "PLAYER"], &cells.collect::<Vec<_>>())

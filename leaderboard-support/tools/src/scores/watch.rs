@@ -10,13 +10,14 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
+use super::style::ScoreStyle;
 use super::submit::{Row, TopArgs, from_json, ranking_table};
 use crate::client::failover::RetryPolicy;
 use crate::client::request_error::RequestError;
 use crate::client::view::sanitize;
 use crate::client::{Client, next_frame};
 use crate::exit::{FAILED, Failure};
-use crate::output::{Output, console, print_line, print_progress};
+use crate::output::{Output, console, print_json, print_line, print_progress};
 
 pub(crate) const WATCH_HELP: &str = "\
 On a terminal the ranking is redrawn in place; otherwise each change is a line. If
@@ -44,6 +45,7 @@ struct LiveRanking {
     index: Option<u64>,
     ranking: String,
     rows: Vec<Row>,
+    style: ScoreStyle,
 }
 
 #[derive(Deserialize)]
@@ -54,7 +56,7 @@ struct SnapshotEvent {
 
 #[derive(Deserialize)]
 struct Delta {
-    gone: Vec<String>,
+    gone: Vec<Option<String>>,
     rows: Vec<MovedRow>,
 }
 
@@ -62,7 +64,7 @@ struct Delta {
 #[derive(Deserialize)]
 struct MovedRow {
     at: usize,
-    player: String,
+    player: Option<String>,
     score: i64,
 }
 
@@ -122,6 +124,10 @@ async fn subscribe(
             return Err(RequestError::Broken("it sent something other than a ranking".to_owned()));
         }
         while let Some(event) = take_event(&mut bytes) {
+            if event.name == "snapshot" && args.ranking.output == Output::Text {
+                let style = ScoreStyle::fetch(client, &args.ranking.board).await;
+                watched.borrow_mut().style = style;
+            }
             let end = args
                 .handle_event(&mut watched.borrow_mut(), &event)
                 .map_err(RequestError::Failed)?;
@@ -174,7 +180,7 @@ impl TopArgs {
         let index = data["index"].as_u64();
         watched.index = index.or(watched.index);
         if self.ranking.output == Output::Json {
-            print_line(&json!({ "event": event.name, "data": data }).to_string());
+            print_json(&json!({ "event": event.name, "data": data }));
         }
         let changed = match &*event.name {
             "snapshot" => watched.apply_snapshot(from_json(data)?),
@@ -193,34 +199,40 @@ impl TopArgs {
         Ok(None)
     }
 
-    fn print_ranking(&self, watched: &LiveRanking, changed: &[String]) {
+    fn print_ranking(&self, watched: &LiveRanking, changed: &[Option<String>]) {
         if console::is_terminal(&io::stdout()) {
             let season = self.ranking.season.as_deref().unwrap_or("all time");
             let head =
                 format!("{}, {season}, entry {}", self.ranking.board, watched.index.unwrap_or(0));
             let list = match &*watched.rows {
                 [] => "nobody has a score yet".to_owned(),
-                list => ranking_table(list, None),
+                list => ranking_table(list, None, watched.style),
             };
             // One write, so that the screen does not flicker.
             return print_line(&format!("\u{1b}[H\u{1b}[2J{}\n\n{list}", sanitize(&head)));
         }
-        for Row { rank, player, score } in &watched.rows {
-            if changed.contains(player) {
-                print_line(&format!("{rank}\t{score}\t{}", sanitize(player)));
-            }
+        for row in watched.rows.iter().filter(|row| changed.contains(&row.player)) {
+            print_line(&format!(
+                "{}\t{}\t{}",
+                row.rank,
+                watched.style.format(row.score),
+                row.name()
+            ));
         }
     }
 }
 
 impl LiveRanking {
-    fn apply_snapshot(&mut self, SnapshotEvent { ranking, rows }: SnapshotEvent) -> Vec<String> {
+    fn apply_snapshot(
+        &mut self,
+        SnapshotEvent { ranking, rows }: SnapshotEvent,
+    ) -> Vec<Option<String>> {
         (self.ranking, self.rows) = (ranking, rows);
         self.rows.iter().map(|row| row.player.clone()).collect()
     }
 
-    fn apply_delta(&mut self, Delta { gone, rows }: Delta) -> Vec<String> {
-        let moved: Vec<String> = rows.iter().map(|row| row.player.clone()).collect();
+    fn apply_delta(&mut self, Delta { gone, rows }: Delta) -> Vec<Option<String>> {
+        let moved: Vec<_> = rows.iter().map(|row| row.player.clone()).collect();
         self.rows.retain(|row| !gone.contains(&row.player) && !moved.contains(&row.player));
         for MovedRow { at, player, score } in rows {
             self.rows.insert(at.min(self.rows.len()), Row { rank: 0, player, score });
@@ -252,17 +264,22 @@ mod tests {
 
     #[test]
     fn ranks_are_recomputed_after_delta() {
-        let row = |player: &str, score| Row { rank: 0, player: player.to_owned(), score };
-        let moved = |at, player: &str, score| MovedRow { at, player: player.to_owned(), score };
+        let row = |player: &str, score| Row { rank: 0, player: Some(player.to_owned()), score };
+        let moved =
+            |at, player: &str, score| MovedRow { at, player: Some(player.to_owned()), score };
         for (ranking, ranks) in
             [("ordinal", [1, 2, 3, 4]), ("competition", [1, 2, 2, 4]), ("dense", [1, 2, 2, 3])]
         {
             let rows = vec![row("a", 9), row("b", 7), row("c", 3), row("d", 1)];
-            let mut watched = LiveRanking { index: None, ranking: ranking.to_owned(), rows };
-            let delta =
-                Delta { gone: vec!["d".into()], rows: vec![moved(2, "c", 7), moved(3, "e", 5)] };
-            assert_eq!(watched.apply_delta(delta), ["c", "e"]);
-            let now: Vec<_> = watched.rows.iter().map(|row| (&*row.player, row.rank)).collect();
+            let mut watched =
+                LiveRanking { ranking: ranking.to_owned(), rows, ..LiveRanking::default() };
+            let delta = Delta {
+                gone: vec![Some("d".into())],
+                rows: vec![moved(2, "c", 7), moved(3, "e", 5)],
+            };
+            assert_eq!(watched.apply_delta(delta), [Some("c".into()), Some("e".into())]);
+            let now: Vec<_> =
+                watched.rows.iter().map(|row| (row.player.as_deref().unwrap(), row.rank)).collect();
             let names = ["a", "b", "c", "e"];
             assert_eq!(now, names.into_iter().zip(ranks).collect::<Vec<_>>(), "{ranking}");
         }

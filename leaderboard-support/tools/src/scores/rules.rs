@@ -1,0 +1,192 @@
+//! The rules of a board, as people type and read them.
+
+use clap::Args;
+use leaderboard_app_state::types::Score;
+use serde_json::{Map, Value, json};
+use time::{Date, Month};
+
+use super::submit::parse_score;
+use crate::exit::{BAD_USAGE, Failure};
+use crate::output::table::{format_table, format_timestamp};
+
+/// Options for a board's rules. The nodes check the values, so that newer nodes can accept more.
+#[derive(Clone, Debug, Args)]
+pub(super) struct RulesArgs {
+    /// How scores of one player combine: best, latest, sum, min, max or first
+    #[arg(long, value_name = "OPERATOR")]
+    operator: Option<String>,
+    /// Order of the ranking: desc (high scores first) or asc
+    #[arg(long, value_name = "ORDER")]
+    order: Option<String>,
+    /// How equal scores are ranked: ordinal, competition or dense
+    #[arg(long, value_name = "RANKING")]
+    ranking: Option<String>,
+    /// Keep only this many of the best players
+    #[arg(long, value_name = "N")]
+    capacity: Option<u64>,
+    /// Also keep separate rankings for: day, week, month
+    #[arg(long, value_name = "WINDOW,…", value_delimiter = ',')]
+    windows: Option<Vec<String>>,
+    /// Start a season with this name, and end the current one
+    #[arg(long, value_name = "NAME")]
+    season: Option<String>,
+    /// When the named season ends by itself, as in '2030-12-31 18:00 +09:00', or never
+    #[arg(long, value_name = "TIME", value_parser = parse_end_time)]
+    season_until: Option<Value>,
+    /// Seal each season this long after its end (s, m, h, d), also those that have ended; or never
+    #[arg(long, value_name = "DURATION", value_parser = parse_grace_period)]
+    seal_after: Option<Value>,
+    /// Keep this many ended seasons of each kind, and discard older ones
+    #[arg(long, value_name = "N")]
+    seasons_kept: Option<u64>,
+    /// Time zone of days, weeks and months, as in +09:00
+    #[arg(long, value_name = "OFFSET", value_parser = parse_offset, allow_hyphen_values = true)]
+    utc_offset: Option<i64>,
+    /// First day of a week, as in sunday
+    #[arg(long, value_name = "DAY")]
+    week_start: Option<String>,
+    /// Range of a player's score; a missing end is no limit
+    #[arg(long, value_name = "MIN..MAX", value_parser = parse_bounds, allow_hyphen_values = true)]
+    bounds: Option<Value>,
+    /// Range of one submitted score
+    #[arg(long, value_name = "MIN..MAX", value_parser = parse_bounds, allow_hyphen_values = true)]
+    submission_bounds: Option<Value>,
+    /// How scores are shown: number, or time (in seconds)
+    #[arg(long, value_name = "FORMAT")]
+    format: Option<String>,
+    /// Digits of a score that are shown as decimals: with 3, 71255 is 71.255
+    #[arg(long, value_name = "N")]
+    decimals: Option<u8>,
+    /// Any of the board's rules, as JSON; a node's /docs page lists them
+    #[arg(long, value_name = "JSON", value_parser = parse_json_object)]
+    rules: Option<Map<String, Value>>,
+}
+
+impl RulesArgs {
+    pub(super) fn to_json(&self) -> Result<Value, Failure> {
+        let mut rules = self.rules.clone().unwrap_or_default();
+        for (name, value) in [
+            ("operator", self.operator.clone().map(Value::from)),
+            ("order", self.order.clone().map(Value::from)),
+            ("ranking", self.ranking.clone().map(Value::from)),
+            ("capacity", self.capacity.map(Value::from)),
+            ("windows", self.windows.clone().map(Value::from)),
+            ("season", self.season.clone().map(Value::from)),
+            ("season_until_ms", self.season_until.clone()),
+            ("seal_after_seconds", self.seal_after.clone()),
+            ("seasons_kept", self.seasons_kept.map(Value::from)),
+            ("utc_offset_minutes", self.utc_offset.map(Value::from)),
+            ("week_start", self.week_start.clone().map(Value::from)),
+            ("bounds", self.bounds.clone()),
+            ("submission_bounds", self.submission_bounds.clone()),
+            ("format", self.format.clone().map(Value::from)),
+            ("decimals", self.decimals.map(Value::from)),
+        ] {
+            let Some(value) = value else { continue };
+            if rules.insert(name.to_owned(), value).is_some() {
+                let message = format!("--rules and another option both set {name}");
+                return Err(Failure { exit_code: BAD_USAGE, message });
+            }
+        }
+        Ok(Value::Object(rules))
+    }
+}
+
+/// All that a node says about a board, so that newer nodes can say more.
+pub(super) fn rules_table(board: &Map<String, Value>) -> String {
+    let rows = board.iter().map(|(name, value)| {
+        let shown = match (&**name, value.as_i64()) {
+            ("season_until_ms", Some(ms @ 0..)) => {
+                format!("{ms} ({})", format_timestamp(ms.unsigned_abs()))
+            }
+            ("utc_offset_minutes", Some(minutes)) => {
+                let (sign, size) = (if minutes < 0 { '-' } else { '+' }, minutes.unsigned_abs());
+                format!("{minutes} ({sign}{:02}:{:02})", size / 60, size % 60)
+            }
+            _ => format_rule(value),
+        };
+        let is_unset = matches!(&*shown, "" | "..");
+        vec![name.clone(), if is_unset { "-".to_owned() } else { shown }]
+    });
+    format_table(&["NAME", "VALUE"], &rows.collect::<Vec<_>>())
+}
+
+fn format_rule(value: &Value) -> String {
+    let end = |name: &str| {
+        let limit =
+            value[name].as_i64().filter(|it| ![Score::MIN.get(), Score::MAX.get()].contains(it));
+        limit.map(|it| it.to_string()).unwrap_or_default()
+    };
+    match value {
+        Value::Null => String::new(),
+        Value::String(text) => text.clone(),
+        Value::Array(items) => items.iter().map(format_rule).collect::<Vec<_>>().join(","),
+        Value::Object(bounds) if bounds.contains_key("min") => {
+            format!("{}..{}", end("min"), end("max"))
+        }
+        other => other.to_string(),
+    }
+}
+
+fn parse_json_object(text: &str) -> Result<Map<String, Value>, String> {
+    serde_json::from_str(text).map_err(|error| format!("it must be a JSON object: {error}"))
+}
+
+fn parse_bounds(text: &str) -> Result<Value, String> {
+    let (min, max) = text.split_once("..").ok_or("expected a range, as in 0..100 or 0..")?;
+    let end =
+        |text: &str, none: Score| if text.is_empty() { Ok(none.get()) } else { parse_score(text) };
+    Ok(json!({ "min": end(min, Score::MIN)?, "max": end(max, Score::MAX)? }))
+}
+
+/// Seconds, or `null`.
+fn parse_grace_period(text: &str) -> Result<Value, &'static str> {
+    if text == "never" {
+        return Ok(Value::Null);
+    }
+    let units = [('s', 1), ('m', 60), ('h', 3600), ('d', 86_400)];
+    let seconds = units.into_iter().find_map(|(unit, seconds)| {
+        Some(u64::from(text.strip_suffix(unit)?.parse::<u32>().ok()?) * seconds)
+    });
+    seconds.map(Value::from).ok_or("expected a whole number of s, m, h or d, as in 1h; or never")
+}
+
+/// A field of a date or a time.
+fn two_digits(text: &str) -> Option<u8> {
+    text.parse().ok().filter(|_| text.len() == 2 && !text.starts_with('+'))
+}
+
+/// Minutes east of UTC.
+fn parse_offset(text: &str) -> Result<i64, &'static str> {
+    let parse = || {
+        let (hours, minutes) = text.strip_prefix(['+', '-'])?.split_once(':')?;
+        let hours = two_digits(hours).filter(|hours| *hours < 24)?;
+        let size = i64::from(hours) * 60 + i64::from(two_digits(minutes).filter(|it| *it < 60)?);
+        Some(if text.starts_with('-') { -size } else { size })
+    };
+    let minutes = if matches!(text, "Z" | "UTC") { Some(0) } else { parse() };
+    minutes.ok_or("expected an offset from UTC, as in +09:00 or -03:30")
+}
+
+/// Milliseconds since 1970, or `null`. The offset is required: the zones of this machine, of the
+/// board and of UTC would all be plausible.
+fn parse_end_time(text: &str) -> Result<Value, &'static str> {
+    let parse = || {
+        let (date, rest) = text.split_once(['T', ' '])?;
+        let (clock, offset) = rest.split_at(rest.find(['+', '-', 'Z', 'U'])?);
+        let [year, month, day] = *date.split('-').collect::<Vec<_>>() else { return None };
+        let month = Month::try_from(two_digits(month)?).ok()?;
+        let date = Date::from_calendar_date(year.parse().ok()?, month, two_digits(day)?).ok()?;
+        // `seasons list` prints milliseconds.
+        let clock = clock.trim().trim_end_matches(".000").split(':').map(two_digits);
+        let time = match *clock.collect::<Option<Vec<_>>>()? {
+            [hour, minute] => date.with_hms(hour, minute, 0),
+            [hour, minute, second] => date.with_hms(hour, minute, second),
+            _ => return None,
+        };
+        let seconds = time.ok()?.assume_utc().unix_timestamp() - parse_offset(offset).ok()? * 60;
+        u64::try_from(seconds * 1000).ok().map(Value::from)
+    };
+    let time = if text == "never" { Some(Value::Null) } else { parse() };
+    time.ok_or("expected a date, a time and its offset from UTC, as in '2030-12-31 18:00 +09:00' or 2030-12-31T09:00Z; or never")
+}

@@ -1,0 +1,156 @@
+//! `leaderboard seasons`: lists, ends, seals and reopens the seasons of a board.
+
+use clap::{Args, Subcommand};
+use http::Method;
+use serde::Deserialize;
+
+use super::boards::{board_path, confirm};
+use super::submit::{from_json, new_idempotency_key, parse_name, percent_encode};
+use crate::client::Client;
+use crate::client::args::EndpointArgs;
+use crate::client::view::sanitize;
+use crate::exit::Failure;
+use crate::output::table::{format_table, format_timestamp, or_dash};
+use crate::output::{Output, print_json, print_line};
+
+/// Options of `leaderboard seasons`.
+#[derive(Clone, Debug, Args)]
+pub(crate) struct SeasonsArgs {
+    #[command(subcommand)]
+    what: SeasonsCommand,
+    #[command(flatten)]
+    endpoints: EndpointArgs,
+}
+
+#[derive(Clone, Debug, Subcommand)]
+enum SeasonsCommand {
+    /// List the seasons of a board: those that are open, then those that have ended
+    List {
+        /// The board
+        #[arg(value_name = "BOARD", value_parser = parse_name)]
+        board: String,
+        /// Output format
+        #[arg(short, long, value_name = "FORMAT", default_value = "text")]
+        output: Output,
+    },
+    /// End a named season
+    End(SeasonArgs),
+    /// Make the ranks of an ended season final. Asks first if standard input is a terminal
+    Seal {
+        #[command(flatten)]
+        which: SeasonArgs,
+        /// Don't ask
+        #[arg(short, long)]
+        yes: bool,
+    },
+    /// Reopen a named season that is not sealed, and end the open one
+    Reopen(SeasonArgs),
+}
+
+#[derive(Clone, Debug, Args)]
+struct SeasonArgs {
+    /// The board
+    #[arg(value_name = "BOARD", value_parser = parse_name)]
+    board: String,
+    /// The season's name, current or previous
+    #[arg(value_name = "SEASON", value_parser = parse_name)]
+    season: String,
+}
+
+#[derive(Deserialize)]
+struct Seasons {
+    seasons: Vec<Season>,
+}
+
+#[derive(Deserialize)]
+struct Season {
+    season: String,
+    open: bool,
+    from_ms: u64,
+    until_ms: Option<u64>,
+    players: u64,
+    seal: Option<Seal>,
+}
+
+#[derive(Deserialize)]
+struct Seal {
+    index: u64,
+    digest: String,
+}
+
+/// The seasons that a change has ended or discarded.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(super) struct Effects {
+    ended: Vec<String>,
+    discarded: Vec<String>,
+}
+
+impl Effects {
+    pub(super) fn print(&self) {
+        for season in &self.ended {
+            print_line(&format!("season {} has ended", sanitize(season)));
+        }
+        for season in &self.discarded {
+            print_line(&format!("season {} is discarded, with its scores", sanitize(season)));
+        }
+    }
+}
+
+pub(crate) async fn seasons(args: &SeasonsArgs) -> Result<(), Failure> {
+    let client = args.endpoints.client()?;
+    let (SeasonArgs { board, season }, action, state) = match &args.what {
+        SeasonsCommand::List { board, output } => {
+            return list_seasons(&client, board, *output).await;
+        }
+        SeasonsCommand::End(which) => (which, "end", "had ended already"),
+        SeasonsCommand::Seal { which, .. } => (which, "seal", "is sealed"),
+        SeasonsCommand::Reopen(which) => (which, "reopen", "is open"),
+    };
+    if matches!(args.what, SeasonsCommand::Seal { yes: false, .. }) {
+        confirm(season, &format!("This seals {season}: nobody can ever correct or reopen it."))?;
+    }
+    let path = format!("{}/seasons/{}:{action}", board_path(board), percent_encode(season));
+    let said = client.request(&Method::POST, &path, None, Some(&new_idempotency_key())).await?;
+    let effects: Effects = from_json(said)?;
+    if !matches!(args.what, SeasonsCommand::End(_)) || effects.ended.is_empty() {
+        print_line(&format!("season {} {state}", sanitize(season)));
+    }
+    effects.print();
+    Ok(())
+}
+
+pub(super) async fn list_seasons(
+    client: &Client,
+    board: &str,
+    output: Output,
+) -> Result<(), Failure> {
+    let path = format!("{}/seasons", board_path(board));
+    let said = client.request(&Method::GET, &path, None, None).await?;
+    match output {
+        Output::Json => print_json(&said),
+        Output::Text => print_line(&seasons_table(&from_json(said)?)),
+    }
+    Ok(())
+}
+
+fn seasons_table(Seasons { seasons }: &Seasons) -> String {
+    let rows = seasons.iter().map(|it| {
+        let state = match (it.open, &it.seal) {
+            (true, _) => "open",
+            (false, None) => "ended",
+            (false, Some(_)) => "sealed",
+        };
+        vec![
+            it.season.clone(),
+            it.players.to_string(),
+            state.to_owned(),
+            format_timestamp(it.from_ms),
+            or_dash(it.until_ms.map(format_timestamp)),
+            or_dash(it.seal.as_ref().map(|seal| seal.index)),
+            or_dash(it.seal.as_ref().map(|seal| &seal.digest)),
+        ]
+    });
+    let head = ["SEASON", "PLAYERS", "STATE", "FROM", "UNTIL", "INDEX", "DIGEST"];
+    format_table(&head, &rows.collect::<Vec<_>>())
+}

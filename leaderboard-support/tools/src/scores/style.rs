@@ -1,0 +1,42 @@
+//! Scores as people see them, by a board's `format` and `decimals`.
+
+use http::Method;
+use leaderboard_app_state::extra_rules::{DECIMALS_MAX, ScoreFormat};
+use serde::Deserialize;
+
+use super::boards::board_path;
+use crate::client::Client;
+
+/// The rules of a board that say how its scores are shown. Older nodes have none.
+#[derive(Clone, Copy, Debug, Default, Deserialize)]
+#[serde(default)]
+pub(super) struct ScoreStyle {
+    format: ScoreFormat,
+    decimals: u8,
+}
+
+impl ScoreStyle {
+    /// Whole numbers if the rules cannot be read: a score that has counted must still be reported.
+    pub(super) async fn fetch(client: &Client, board: &str) -> Self {
+        client.request_as(&Method::GET, &board_path(board), None, None).await.unwrap_or_default()
+    }
+
+    pub(super) fn format(self, score: i64) -> String {
+        let decimals = self.decimals.min(DECIMALS_MAX as u8);
+        let (unit, digits) = (10_u64.pow(decimals.into()), usize::from(decimals));
+        let (whole, fraction) = (score.unsigned_abs() / unit, score.unsigned_abs() % unit);
+        let whole = match (self.format, whole / 3600, whole / 60 % 60, whole % 60) {
+            (ScoreFormat::Time, 0, minutes, seconds) => format!("{minutes}:{seconds:02}"),
+            (ScoreFormat::Time, hours, minutes, seconds) => {
+                format!("{hours}:{minutes:02}:{seconds:02}")
+            }
+            _ => whole.to_string(),
+        };
+        let sign = if score < 0 { "-" } else { "" };
+        if digits == 0 {
+            format!("{sign}{whole}")
+        } else {
+            format!("{sign}{whole}.{fraction:0digits$}")
+        }
+    }
+}
