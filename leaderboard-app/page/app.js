@@ -11,13 +11,15 @@
 //   #status[data-state]            loading, live, reconnecting, no-leader, limited, locked (an API
 //                                  key is wanted), missing (there is no such ranking), error; with
 //                                  data-partial while not all nodes take part
-//   #player, #score, #submit       the form that adds a score; #form-error says what is wrong
+//   #player, #score, #submit       the form that adds a score; #form-error says what is wrong;
+//                                  #closed takes the place of #add for a season that has ended
 //   #receipt[data-state]           the newest receipt: pending, committed, refused, unknown; with
 //                                  data-player, and once committed data-total, data-rank,
 //                                  data-index, data-term, data-by (the node that answered),
 //                                  data-leader, data-replayed
 //   #rows > [data-player="alice"]  a player of the ranking, with data-rank and data-score,
 //                                  data-pending while a score of this page waits, and data-me
+//   #rows > [data-erased]          a row of a sealed season whose player was erased
 //   #rows > [data-pending-player]  a player who is not in the ranking yet, only waiting
 //   #empty                         visible when nobody has a score
 //   #boards, #seasons              links to the other rankings, hidden when there is only one
@@ -99,12 +101,14 @@ const told = {
 
   list(list) {
     setRanking(list);
+    boards.follow(list);
     $("missing").hidden = true;
     me.changed();
     draw();
   },
 
   failed(problem) {
+    if (problem.code === "unknown_season" && boards.stay()) return;
     page.since ||= Date.now();
     page.problem = problem;
     $("missing").hidden = !isMissing(problem);
@@ -125,7 +129,8 @@ function draw() {
     drawn = Date.now();
     const over = boards.ending().over;
     const waiting = over ? new Map() : scores.waiting(shownIndex());
-    drawRanking({ waiting, me: me.me(), order: boards.rules().order, from: boards.view.from });
+    drawRanking({ waiting, me: me.me(), rules: boards.rules(), from: boards.view.from });
+    scores.drawForm();
     drawPlace();
   }, Math.max(0, drawn + DRAW_MS - Date.now()));
 }

@@ -5,13 +5,21 @@ import { ask, poller, Problem } from "./service.js";
 import { $, duration, setData, setText, visible } from "./words.js";
 
 const EVERY_MS = 20_000; // boards and seasons come and go slowly
+const LIST_EVERY_MS = 5 * 60_000; // the list of boards is long
+const BOARDS_MAX = 100; // a game may have a board for each league; the others have an address
 const TABS_MAX = 5; // the others are in a list
 const PEEK = 48; // pixels of the tab before the one that is chosen, where not all fit
 const DEFAULT = "default";
 const OPEN = { day: "Today", week: "Week", month: "Month" };
+const KINDS = ["named", "day", "week", "month"]; // in the order of their tabs
 
 let boards = []; // as `/v1/boards` tells them
-let seasons = []; // of the board that is looked at
+let listed = 0; // when
+let own = null; // the rules of the board that is looked at
+let seasons = []; // of that board
+let shown = {}; // which season the rows are of: `{ season, ended, sealed }`
+let wake = () => {};
+let arrive = () => {};
 
 /** What is looked at: `{ board, season, from }`. */
 export const view = seen();
@@ -40,22 +48,49 @@ export function address(change) {
 }
 
 /** The rules of the board; until they are known, those of votes. */
-export const rules = () => boards.find(({ board }) => board === view.board) ?? {
+export const rules = () => own ?? boards.find(({ board }) => board === view.board) ?? {
   operator: "sum", order: "desc", players: undefined,
 };
+
+/** Whether the rules are known, after asking if need be: a typed score means nothing without. */
+export async function hasRules() {
+  if (own === null) await unlessRefused(lookAtRules()).catch(() => {});
+  return own !== null;
+}
 
 /** How many players there are at least, as far as the boards tell. */
 export const players = () => (season() ?? rules()).players;
 
 /** When the season ends, in words, and whether it is over. */
 export function ending() {
-  const { until_ms: until, open } = season() ?? {};
-  if (open === false) return { over: true, words: " · final ranks" };
+  const { until_ms: until, open, seal } = season() ?? {};
+  if (shown.sealed || seal) return { over: true, sealed: true, words: " · sealed" };
+  if (shown.ended ?? open === false) return { over: true, words: " · ended" };
   if (!until) return { over: false, words: "" };
   return { over: false, words: ` · ends in ${duration(until - Date.now())}` };
 }
 
-const season = () => seasons.find((s) => valueOf(s) === view.season);
+/** The own name of the season whose rows are shown; `undefined` for all time. */
+export const seasonName = () => (shown.season === "all" ? undefined : shown.season);
+
+/** The rows know first that a season has turned, ended or been sealed. */
+export function follow({ season: name, ended, sealed }) {
+  if (name === shown.season && ended === shown.ended && sealed === shown.sealed) return;
+  shown = { season: name, ended, sealed };
+  draw();
+  if (name !== "all") wake();
+}
+
+/** When no season follows the one that has ended, stays with that one. Whether it does. */
+export function stay() {
+  if (seasonName() === undefined || seasonName() === view.season) return false;
+  history.replaceState(null, "", address({ season: seasonName() }));
+  arrive();
+  return true;
+}
+
+const season = () => seasons.find((s) => (shown.season === undefined
+  ? [valueOf(s), s.season].includes(view.season) : s.season === shown.season));
 /** One that is open is called by its kind: the next one takes its place. */
 const valueOf = ({ season: name, kind, open }) => {
   if (!open) return name;
@@ -70,15 +105,16 @@ export function start(changed) {
     history.pushState(null, "", to);
     arrive();
   };
-  const arrive = () => {
+  arrive = () => {
     const before = view.board;
     Object.assign(view, seen());
-    if (view.board !== before) seasons = [];
+    if (view.board !== before) [own, seasons] = [null, []];
+    shown = {};
     draw();
     changed();
     wake();
   };
-  const wake = poller(look, { every: () => EVERY_MS });
+  wake = poller(look, { every: () => EVERY_MS });
   document.addEventListener("click", (event) => {
     const link = event.target.closest("a[data-view]");
     const plain = !(event.ctrlKey || event.metaKey || event.shiftKey || event.button !== 0);
@@ -102,16 +138,32 @@ export function start(changed) {
 }
 
 async function look() {
+  const looks = [lookAtRules(), lookAtSeasons(), lookAtBoards()];
+  await Promise.all(looks.map(unlessRefused)).finally(draw);
+}
+
+/** The ranking itself tells that there is no such board. */
+const unlessRefused = (asking) => asking.catch((problem) => {
+  if (!(problem instanceof Problem) || problem.passing) throw problem;
+});
+
+async function lookAtRules() {
   const { board } = view;
-  try {
-    const answers = await Promise.all([ask("/v1/boards"), ask(`${pathOf(board)}/seasons`)]);
-    if (board !== view.board) return;
-    [{ boards }, { seasons }] = answers.map(({ body }) => body);
-  } catch (problem) {
-    // The ranking itself tells that there is no such board.
-    if (!(problem instanceof Problem) || problem.passing) throw problem;
-  }
-  draw();
+  // Without a leader too, when scores are still shown and typed.
+  const { body } = await ask(`${pathOf(board)}?consistency=stale`);
+  if (board === view.board) own = body;
+}
+
+async function lookAtSeasons() {
+  const { board } = view;
+  const { body } = await ask(`${pathOf(board)}/seasons`);
+  if (board === view.board) ({ seasons } = body);
+}
+
+async function lookAtBoards() {
+  if (Date.now() - listed < LIST_EVERY_MS) return;
+  ({ boards } = (await ask(`/v1/boards?n=${BOARDS_MAX}`)).body);
+  listed = Date.now();
 }
 
 function draw() {
@@ -119,20 +171,22 @@ function draw() {
   setText($("ranking-title"), isDefault ? "Ranking" : visible(view.board));
   document.title = isDefault ? "Leaderboard" : `${visible(view.board)} · Leaderboard`;
   // The board of votes first: there is always one.
-  const names = boards.map(({ board }) => board).filter((board) => board !== DEFAULT);
-  drawTabs($("boards"), [DEFAULT, ...names].map((board) => ({
+  const names = new Set([DEFAULT, ...boards.map(({ board }) => board), own?.board ?? DEFAULT]);
+  drawTabs($("boards"), [...names].map((board) => ({
     label: board === DEFAULT ? "Votes" : visible(board),
     to: address({ board, season: "all" }),
     current: board === view.board,
   })));
   // The name of the board is among the tabs, then, for those who see them.
   $("ranking-title").classList.toggle("sr", !$("boards").hidden);
-  const open = seasons.filter((s) => s.open);
+  const open = seasons.filter((s) => s.open)
+    .sort((a, b) => KINDS.indexOf(a.kind) - KINDS.indexOf(b.kind));
   const ended = seasons.filter((s) => !s.open);
   const tab = (s) => ({
-    label: s.open && OPEN[s.kind] ? OPEN[s.kind] : visible(s.season),
+    label: (s.open && OPEN[s.kind]) || `${visible(s.season)}${s.seal ? " (sealed)" : ""}`,
+    title: s.season,
     to: address({ season: valueOf(s) }),
-    current: valueOf(s) === view.season,
+    current: s === season(),
     later: !s.open,
   });
   const all = { label: "All time", to: address({ season: "all" }), current: view.season === "all" };
@@ -145,21 +199,22 @@ function drawTabs(nav, tabs, more = "More…") {
   const now = JSON.stringify(tabs);
   if (nav.drawn === now) return;
   nav.drawn = now;
-  const shown = tabs.filter((tab, at) => !tab.later && at < TABS_MAX);
-  const links = shown.map(({ label, to, current }) => {
+  const first = tabs.filter((tab, at) => !tab.later && at < TABS_MAX);
+  const links = first.map(({ label, title, to, current }) => {
     const link = document.createElement("a");
     link.href = to;
     link.textContent = label;
+    if (title !== undefined) link.title = title;
     setData(link, { view: "" });
     if (current) link.setAttribute("aria-current", "true");
     return link;
   });
-  const others = tabs.filter((tab) => !shown.includes(tab));
+  const others = tabs.filter((tab) => !first.includes(tab));
   const focused = nav.contains(document.activeElement);
   nav.replaceChildren(...links, ...(others.length > 0 ? [select(others, more)] : []));
   const current = nav.querySelector("[aria-current], [data-current]");
   if (focused) current?.focus();
-  else if (current !== null) nav.scrollLeft = current.offsetLeft - nav.offsetLeft - PEEK;
+  if (current !== null) nav.scrollLeft = current.offsetLeft - nav.offsetLeft - PEEK;
 }
 
 function select(tabs, more) {

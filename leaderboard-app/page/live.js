@@ -12,7 +12,8 @@ const POLL_MS = 1000;
 /**
  * Follows the `n` rows of a ranking from place `from` on, until the result's `stop` is called;
  * `wake` asks at once, `recall` for what can be had without a leader. `told.list` gets
- * `{ rows, index, by }`, perhaps with `of` how many there are, whenever that may have changed;
+ * `{ rows, season, index, by }`, perhaps with `of` how many there are or with `ended` and
+ * `sealed`, whenever that may have changed;
  * `told.alive` every sign of life, with the id of the leader if that was told (`""` when the node
  * knows none), `told.lost` that there is no connection for now, and `told.failed` a `Problem`.
  */
@@ -68,10 +69,11 @@ export function follow({ board, season, from, n }, told) {
   }
 
   async function look(how = "") {
-    const window = from === 1 ? `top?n=${n}` : `ranks?from=${from}&to=${from + n - 1}`;
+    const places = `ranks?by=position&from=${from}&to=${from + n - 1}`;
+    const window = from === 1 ? `top?n=${n}` : places;
     const { body, headers } = await ask(`${ranking}/${window}${which}${how}`);
     const [index, by] = [Number(headers.get("Raft-Index")), headers.get("Raft-Node")];
-    const found = { rows: body.rows, of: body.of, index, by };
+    const found = { rows: body.rows, of: body.of, season: body.season, index, by };
     return { found, leader: headers.get("Raft-Leader") };
   }
 
@@ -85,7 +87,7 @@ export function follow({ board, season, from, n }, told) {
     let silence = setTimeout(end, HEAD_MS_MAX);
     let rest = POLL_MS;
     try {
-      const response = await reach(`${ranking}/stream?n=${n}${which}`, {
+      const response = await reach(`${ranking}/stream?n=${n}&metadata=true${which}`, {
         signal: over.signal,
         headers: list === null ? {} : { "Last-Event-ID": String(list.index) },
       });
@@ -116,7 +118,7 @@ export function follow({ board, season, from, n }, told) {
     else if (event === "bookmark") list = { ...list, index: said.index };
     else return; // `resync`: the whole list follows, or the end and then a refusal that tells why
     told.alive(event === "bookmark" ? String(said.leader ?? "") : undefined);
-    if (list.index !== before) told.list({ ...list, by });
+    if (list.index !== before || event === "snapshot") told.list({ ...list, by });
   }
 
   /** Rests for a while, and for as long as nobody looks. */

@@ -1,10 +1,11 @@
 // Where one player stands: rank, neighbours, and among all scores. It is whoever last added a score
 // here or was looked for.
 
-import { pathOf, view } from "./boards.js";
+import { hasRules, pathOf, rules, view } from "./boards.js";
+import { playerCalled } from "./ranking.js";
 import { ask, Problem } from "./service.js";
 import {
-  $, fromTemplate, number, plural, points, setData, setText, typed, visible,
+  $, fromTemplate, nameOf, number, plural, points, scoreText, setData, setText, typed, visible,
 } from "./words.js";
 
 const STORE = "leaderboard.me";
@@ -23,6 +24,8 @@ let looks = 0; // an answer that a later look has overtaken is dropped
 export const me = () => player;
 /** How many players the ranking has, as far as is known. */
 export const size = () => of;
+
+const written = (score) => scoreText(score, rules());
 
 function recalled() {
   try {
@@ -76,6 +79,7 @@ export async function look() {
   const [spread, standing] = await Promise.all([
     answer(`${board}/distribution?buckets=${BUCKETS}&${season}`),
     name === "" ? null : answer(`${board}/players/${encodeURIComponent(called)}/${around}${asked}`),
+    hasRules(),
   ]);
   if (turn !== looks) return;
   if (spread.passing || standing?.passing) changed(AGAIN_MS);
@@ -113,7 +117,8 @@ function drawStanding(name, standing, row) {
   found.hidden = false;
   setData(found, { rank: row.rank, player: name });
   const place = `rank ${number(row.rank)} of ${number(standing.of)}`;
-  say("", name, ` has ${place}, with ${points(row.score)}. ${distance(standing.rows, row)}`);
+  const score = points(row.score, rules());
+  say("", nameOf(row), ` has ${place}, with ${score}. ${distance(standing.rows, row)}`);
   drawNeighbours(standing.rows, row);
 }
 
@@ -129,7 +134,8 @@ function distance(rows, row) {
   if (next === undefined) return row.rank === 1 ? "Nobody is better." : "";
   const missing = Math.abs(next.score - row.score);
   const who = `rank ${number(next.rank)}`;
-  return missing === 0 ? `As many as ${who}, who had them first.` : `${points(missing)} to ${who}.`;
+  if (missing === 0) return `The same as ${who}, who had it first.`;
+  return `That is ${points(missing, rules())} behind ${who}.`;
 }
 
 /** The row that stays in sight on a small screen. */
@@ -138,8 +144,8 @@ function drawYou(row) {
   if (row === undefined) return;
   const part = (name) => $("you").querySelector(`.${name}`);
   setText(part("rank"), number(row.rank));
-  setText(part("name"), visible(row.player));
-  setText(part("score"), number(row.score));
+  setText(part("name"), nameOf(row));
+  setText(part("score"), written(row.score));
 }
 
 function drawNeighbours(rows, me) {
@@ -149,9 +155,10 @@ function drawNeighbours(rows, me) {
     if (list.children[at] === undefined) list.append(fromTemplate("neighbour-template"));
     const item = list.children[at];
     setText(item.querySelector(".rank"), number(entry.rank));
-    setText(item.querySelector(".name"), visible(entry.player));
-    setText(item.querySelector(".score"), number(entry.score));
+    setText(item.querySelector(".name"), nameOf(entry));
+    setText(item.querySelector(".score"), written(entry.score));
     setData(item, { me: entry === me ? "true" : null });
+    setData(item, { erased: entry.player === null ? "true" : null });
   });
   list.hidden = false;
 }
@@ -167,17 +174,17 @@ function drawSpread({ buckets, of: all }, row) {
     if (bars.children[at] === undefined) bars.append(document.createElement("i"));
     const bar = bars.children[at];
     bar.style.setProperty("--part", players / most);
-    bar.title = `${number(from)} to ${number(to)}: ${plural(players, "player", "players")}`;
+    bar.title = `${written(from)} to ${written(to)}: ${plural(players, "player", "players")}`;
     const here = row !== undefined && row.score >= from && row.score <= to;
     setData(bar, { here: here ? "true" : null, empty: players === 0 ? "true" : null });
   });
   const [low, high] = [buckets[0].from, buckets.at(-1).to];
-  setText($("low"), number(low));
-  setText($("high"), number(high));
+  setText($("low"), written(low));
+  setText($("high"), written(high));
   const most1 = buckets.find((bucket) => bucket.players === most);
-  const words = `Scores from ${number(low)} to ${number(high)}; most players have between `
-    + `${number(most1.from)} and ${number(most1.to)}.`;
-  const here = row === undefined ? "" : ` ${visible(row.player)} has ${number(row.score)}.`;
+  const words = `Scores from ${written(low)} to ${written(high)}; most players have between `
+    + `${written(most1.from)} and ${written(most1.to)}.`;
+  const here = row === undefined ? "" : ` ${nameOf(row)} has ${written(row.score)}.`;
   bars.setAttribute("aria-label", words + here);
   setText($("spread-words"), row === undefined ? "" : better(row, all));
 }
@@ -192,7 +199,7 @@ export function start(found) {
   $("find-player").value = player;
   $("find").addEventListener("submit", async (event) => {
     event.preventDefault();
-    await become(typed($("find-player")));
+    await become(playerCalled(typed($("find-player"))));
     // Only the answer to a question is read aloud, not each change of it.
     setText($("announce"), $("found").hidden ? "" : $("found-words").textContent);
     found(player);

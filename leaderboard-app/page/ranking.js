@@ -4,14 +4,14 @@
 // `bdi`, so that no direction mark leaves its line.
 
 import {
-  $, calm, fromTemplate, number, setData, setText, signed, visible,
+  $, calm, fromTemplate, nameOf, number, scoreText, setData, setText, signed,
 } from "./words.js";
 
 /** Rows on the page at a time. */
 export const TOP = 50;
 const NEWS_MS = 2500;
 
-const rows = new Map(); // player -> row on the page
+const rows = new Map(); // key -> row on the page
 let ranking = null; // the last one received, kept while the service is away
 
 /** Takes a list as `follow` tells it, or `null` when another ranking is to come. */
@@ -21,6 +21,16 @@ export function setRanking(list) {
   // What is there stays, faded, until the first rows come: nothing jumps.
   setData($("rows"), { state: "loading" });
   $("rows").setAttribute("aria-busy", "true");
+}
+
+/** Rows without a name never move: their season is sealed. */
+const keyOf = ({ player }, at) => player ?? at;
+
+/** The player whom somebody means by a name, which may be one that the rows show. */
+export function playerCalled(name) {
+  const named = ranking?.rows.filter(({ player }) => player !== null) ?? [];
+  if (named.some(({ player }) => player === name)) return name;
+  return named.find((entry) => nameOf(entry) === name)?.player ?? name;
 }
 
 /** The log index that the rows reflect. */
@@ -37,7 +47,7 @@ export const total = () => ranking?.of ?? 0;
  * -> how it is written) and who is looking (`me`). Rows that move glide from where they were:
  * measure, change, measure again, play the difference back (FLIP).
  */
-export function drawRanking({ waiting, me, order, from }) {
+export function drawRanking({ waiting, me, rules, from }) {
   if (ranking === null) return;
   const list = $("rows");
   const first = list.dataset.state === "loading";
@@ -49,19 +59,19 @@ export function drawRanking({ waiting, me, order, from }) {
     setData(list, { state: "live" });
   }
   // Further down, whoever is best is not there to compare with.
-  const lane = from > 1 ? () => 0 : lanes(ranking.rows, order);
+  const lane = from > 1 ? () => 0 : lanes(ranking.rows, rules.order);
   const shares = shared(ranking.rows);
   const written = ({ rank }) => `${shares.has(rank) ? "=" : ""}${number(rank)}`;
   const longest = Math.max(0, ...ranking.rows.map((entry) => written(entry).length));
   list.style.setProperty("--digits", longest);
-  const items = ranking.rows.map((entry) => {
-    const row = drawRow(entry, waiting.get(entry.player), first);
+  const items = ranking.rows.map((entry, at) => {
+    const row = drawRow(keyOf(entry, at), entry, { waits: waiting.get(entry.player), first, rules });
     setText(row.rank, written(entry));
     row.fill.style.transform = `scaleX(${lane(entry.score)})`;
     setData(row.item, { me: entry.player === me ? "true" : null });
     return row.item;
   });
-  const ranked = new Set(ranking.rows.map((entry) => entry.player));
+  const ranked = new Set(ranking.rows.map(keyOf));
   forget(ranked);
   for (const [player, words] of waiting) {
     if (!ranked.has(player)) items.push(waitingRow(player, words));
@@ -86,18 +96,20 @@ function shared(entries) {
   return new Set(ranks.filter((rank, at) => rank === ranks[at - 1]));
 }
 
-function drawRow({ rank, player, score }, waits, first) {
-  let row = rows.get(player);
+function drawRow(key, entry, { waits, first, rules }) {
+  const { rank, player, score } = entry;
+  let row = rows.get(key);
   if (row === undefined) {
     row = makeRow(player);
-    rows.set(player, row);
-    setData(row.item, { player });
+    rows.set(key, row);
+    setData(row.item, { player, erased: player === null ? "true" : null });
     if (!first) row.item.classList.add("fresh");
   } else if (row.value !== score || row.place > rank) {
-    showNews(row, score - row.value, row.place - rank);
+    showNews(row, score - row.value, row.place - rank, rules);
   }
   Object.assign(row, { value: score, place: rank });
-  setText(row.score, number(score));
+  setText(row.name, nameOf(entry));
+  setText(row.score, scoreText(score, rules));
   setText(row.note, waits === undefined ? row.news : `${waits} waiting`);
   setData(row.item, { rank, score, pending: waits === undefined ? null : "true" });
   return row;
@@ -106,17 +118,18 @@ function drawRow({ rank, player, score }, waits, first) {
 function makeRow(player) {
   const item = fromTemplate("row-template");
   const part = (name) => item.querySelector(`.${name}`);
-  setText(part("name"), visible(player));
-  part("name").title = player;
-  const [rank, note, score, fill] = ["rank", "note", "score", "fill"].map(part);
-  return { item, rank, note, score, fill, news: "" };
+  const [rank, name, note, score, fill] = ["rank", "name", "note", "score", "fill"].map(part);
+  setText(name, nameOf({ player }));
+  name.title = player ?? "";
+  return { item, rank, name, note, score, fill, news: "" };
 }
 
 /** For a moment a row says what changed: places climbed, points gained. */
-function showNews(row, gained, climbed) {
-  const words = [climbed > 0 ? `▲ ${climbed}` : "", gained === 0 ? "" : signed(gained)];
+function showNews(row, gained, climbed, rules) {
+  const words = [climbed > 0 ? `▲ ${climbed}` : "", gained === 0 ? "" : signed(gained, rules)];
   row.news = words.filter(Boolean).join("  ");
-  setData(row.item, { news: gained < 0 && climbed <= 0 ? "fell" : "rose" });
+  const isWorse = rules.order === "asc" ? gained > 0 : gained < 0;
+  setData(row.item, { news: isWorse && climbed <= 0 ? "fell" : "rose" });
   clearTimeout(row.newsEnd);
   row.newsEnd = setTimeout(() => {
     row.news = "";

@@ -1,13 +1,13 @@
 // Adding a score. Each one gets a key when it is made and keeps it for every try, so that asking
 // again never counts it twice; and it is drawn as waiting until an answer settles it.
 
-import { pathOf, rules, view } from "./boards.js";
+import { address, ending, hasRules, pathOf, rules, seasonName, view } from "./boards.js";
 import { TOP } from "./ranking.js";
 import { ask, download, Problem } from "./service.js";
 import { drawId } from "./status.js";
 import {
-  $, duration, fromTemplate, known, node, number, plural, points, setData, setText, signed, typed,
-  visible,
+  $, duration, fromTemplate, known, node, number, parseScore, plural, points, scoreText, setData,
+  setText, signed, typed, visible,
 } from "./words.js";
 
 const TRY_MS_MAX = 8000; // one try
@@ -26,6 +26,7 @@ let scores = []; // sent from this page, newest first; the settled ones are kept
 let onChange = () => {};
 let onCounted = () => {};
 let unanswered = null; // the file whose import has no definite answer, and its key
+let formKind = "votes"; // as the page comes
 
 /** Starts the form; `changed` runs whenever what waits changes, `counted` with who has a score. */
 export function start(changed, counted) {
@@ -34,6 +35,31 @@ export function start(changed, counted) {
   $("add").addEventListener("submit", submit);
   startFiles();
   recall();
+}
+
+/** Fits the form to the board, and takes it away where a score would count elsewhere. */
+export function drawForm() {
+  const { over, sealed } = ending();
+  $("add").hidden = over;
+  setData($("empty"), { over: over ? "true" : null });
+  $("closed").hidden = !over;
+  setText($("closed-season"), visible(seasonName() ?? view.season));
+  setText($("closed-words"), sealed ? "is sealed: its ranks are final." : "has ended.");
+  $("to-all-time").href = address({ season: "all" });
+  const { operator, order, format, decimals = 0 } = rules();
+  const whole = format !== "time" && decimals === 0;
+  const kind = whole && operator === "sum" && order === "desc" ? "votes"
+    : `${order} ${format} ${decimals}`;
+  if (kind === formKind) return;
+  formKind = kind;
+  const field = $("score");
+  const label = order === "asc" ? "Score" : "Points";
+  setText(field.labels[0], format === "time" ? "Time" : label);
+  // Only a vote has a usual value. What was typed stays.
+  field.defaultValue = kind === "votes" ? "1" : "";
+  field.type = whole ? "number" : "text";
+  field.placeholder = whole ? "" : scoreText(0, rules());
+  setData($("add"), { wide: whole ? null : "true" });
 }
 
 /** The ranking that is looked at as a file, and files with scores for its board. */
@@ -96,13 +122,20 @@ export function waiting(index) {
     if (s.board !== view.board || !(s.state === "pending" || unseen(s))) continue;
     waits.set(s.player, adds ? (waits.get(s.player) ?? 0) + s.score : s.score);
   }
-  return new Map([...waits].map(([player, sum]) => [player, adds ? signed(sum) : number(sum)]));
+  const style = rules();
+  return new Map([...waits].map(([player, score]) => [player, written({ score, adds, style })]));
 }
 
-function submit(event) {
+async function submit(event) {
   event.preventDefault();
+  if (!(await hasRules())) {
+    setText($("form-error"), "The rules of this board could not be read. Try again in a moment.");
+    return;
+  }
+  drawForm();
+  if (ending().over) return;
   const player = typed($("player"));
-  const score = $("score").value === "" ? NaN : Number($("score").value);
+  const score = parseScore($("score").value, rules());
   const [field, wrong] = mistake(player, score);
   for (const id of ["player", "score"]) $(id).setAttribute("aria-invalid", String(id === field));
   setText($("form-error"), wrong);
@@ -114,8 +147,11 @@ function submit(event) {
   const { board } = view;
   const same = last?.player === player && last.score === score && last.board === board;
   if (same && Date.now() - last.at < DOUBLE_CLICK_MS) return; // a double click is one wish
-  const adds = rules().operator === "sum";
-  begin({ key: makeKey(), board, player, score, adds, at: Date.now(), mayHaveCounted: false });
+  const { operator, order, format, decimals } = rules();
+  const [adds, style] = [operator === "sum", { order, format, decimals }];
+  // With the season, the receipt is about the ranking on the page, and no other season gets it.
+  const sent = { key: makeKey(), board, season: seasonName(), player, score };
+  begin({ ...sent, adds, style, at: Date.now(), mayHaveCounted: false });
   $("player").select();
 }
 
@@ -127,14 +163,19 @@ function mistake(player, score) {
   if (bytes > NAME_BYTES_MAX) {
     return ["player", `That name takes ${bytes} bytes; at most ${NAME_BYTES_MAX} fit.`];
   }
-  if (!Number.isSafeInteger(score)) {
-    const most = number(Number.MAX_SAFE_INTEGER);
-    return ["score", `Points are a whole number from −${most} to ${most}.`];
-  }
+  if (!Number.isSafeInteger(score)) return ["score", howToWrite(rules())];
   if (open().length >= WAITING_MAX) {
     return ["player", `${WAITING_MAX} scores are still waiting. Add more when they are in.`];
   }
   return ["", ""];
+}
+
+function howToWrite({ format, decimals = 0 }) {
+  const most = scoreText(Number.MAX_SAFE_INTEGER, { decimals });
+  if (format !== "time" && decimals === 0) return `Write a whole number from −${most} to ${most}.`;
+  const example = scoreText(Math.trunc(71.255 * 10 ** decimals + 0.01), { format, decimals });
+  const limit = decimals === 0 ? "no decimals" : `at most ${plural(decimals, "decimal", "decimals")}`;
+  return `Write a ${format === "time" ? "time" : "number"} like ${example}, with ${limit}.`;
 }
 
 function makeKey() {
@@ -144,7 +185,9 @@ function makeKey() {
 }
 
 function begin(score) {
-  const s = { ...score, state: "pending", tries: 0, problem: null, patienceFrom: Date.now() };
+  const s = {
+    style: {}, ...score, state: "pending", tries: 0, problem: null, patienceFrom: Date.now(),
+  };
   s.item = fromTemplate("receipt-template");
   s.item.querySelector(".again").addEventListener("click", () => {
     Object.assign(s, { state: "pending", patienceFrom: Date.now() });
@@ -189,10 +232,10 @@ async function deliver(s) {
   settle(s, s.mayHaveCounted ? "unknown" : "refused");
 }
 
-const send = ({ key, board, player, score }) => ask(`${pathOf(board)}/scores`, {
+const send = ({ key, board, season, player, score }) => ask(`${pathOf(board)}/scores`, {
   method: "POST",
   headers: { "Content-Type": "application/json", "Idempotency-Key": key },
-  body: JSON.stringify({ player, score }),
+  body: JSON.stringify({ player, score, season }),
   timeout: TRY_MS_MAX,
 });
 
@@ -209,7 +252,7 @@ function settle(s, state) {
   if (state === "committed") onCounted(s.player, s.board);
 }
 
-const written = ({ score, adds }) => (adds ? signed(score) : number(score));
+const written = ({ score, adds, style }) => (adds ? signed : scoreText)(score, style);
 
 /** Draws a receipt, and keeps what is not settled for a reload. */
 function draw(s) {
@@ -254,7 +297,7 @@ function advice(s) {
   return "Look at the ranking before you add it again.";
 }
 
-function receipt({ item, score, adds, answer: { body, headers } }) {
+function receipt({ item, score, adds, style, answer: { body, headers } }) {
   const { index, term } = body;
   const by = headers.get("Raft-Node");
   const leader = headers.get("Raft-Leader");
@@ -265,7 +308,7 @@ function receipt({ item, score, adds, answer: { body, headers } }) {
   if (replayed) proof.push("an earlier try had counted, this one did not");
   const place = body.rank === null ? "no room on the board" : `rank ${number(body.rank)}`;
   const stays = !adds && !body.improved && score !== body.score ? " (that was better)" : "";
-  return { line: `${points(body.score)}${stays}, ${place}`, proof: proof.join(" · ") };
+  return { line: `${points(body.score, style)}${stays}, ${place}`, proof: proof.join(" · ") };
 }
 
 // A score that is not settled is kept for this tab, so that a reload goes on asking with its key.
@@ -273,7 +316,8 @@ function receipt({ item, score, adds, answer: { body, headers } }) {
 function remember() {
   const kept = scores
     .filter((s) => s.state === "pending" || s.state === "unknown")
-    .map(({ key, board, player, score, adds, at }) => ({ key, board, player, score, adds, at }));
+    .map(({ key, board, season, player, score, adds, style, at }) =>
+      ({ key, board, season, player, score, adds, style, at }));
   try {
     sessionStorage.setItem(STORE, JSON.stringify(kept));
   } catch {

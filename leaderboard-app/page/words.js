@@ -4,16 +4,52 @@ export const $ = (id) => document.getElementById(id);
 export const fromTemplate = (id) => $(id).content.firstElementChild.cloneNode(true);
 export const calm = matchMedia("(prefers-reduced-motion: reduce)");
 
+const NAME_LENGTH_MAX = 64;
 const plain = new Intl.NumberFormat("en");
-const withSign = new Intl.NumberFormat("en", { signDisplay: "always" });
 
 export const number = (n) => (Number.isFinite(n) ? plain.format(n) : "–");
-export const signed = (n) => withSign.format(n);
 export const plural = (n, one, many) => `${number(n)} ${n === 1 ? one : many}`;
-export const points = (n) => plural(n, "point", "points");
 export const node = (id) => `n${id}`;
 /** Whether an id of a node was given: an unknown leader is null, empty or 0. */
 export const known = (id) => id !== null && id !== undefined && id !== "" && String(id) !== "0";
+
+/** A score by the rules of its board: `1,234.5`, `1:11.255`. */
+export function scoreText(n, { format, decimals = 0 }) {
+  if (!Number.isInteger(n)) return "–";
+  // By its digits: a division would round.
+  const digits = String(Math.abs(n)).padStart(decimals + 1, "0");
+  const point = digits.length - decimals;
+  const whole = Number(digits.slice(0, point));
+  const fraction = decimals > 0 ? `.${digits.slice(point)}` : "";
+  return `${n < 0 ? "-" : ""}${format === "time" ? clock(whole) : number(whole)}${fraction}`;
+}
+
+function clock(seconds) {
+  const two = (n) => String(n % 60).padStart(2, "0");
+  const minutes = Math.floor(seconds / 60);
+  if (minutes < 60) return `${minutes}:${two(seconds)}`;
+  return `${Math.floor(minutes / 60)}:${two(minutes)}:${two(seconds)}`;
+}
+
+/** The score that somebody has typed; `NaN` if it is none, or has too many decimals. */
+export function parseScore(text, { format, decimals = 0 }) {
+  const [, sign, whole, fraction = ""] =
+    /^([-−+]?)(\d+(?::[0-5]\d){0,2})(?:\.(\d+))?$/.exec(text.normalize("NFKC").trim()) ?? [];
+  if (whole === undefined || /[1-9]/.test(fraction.slice(decimals))) return NaN;
+  if (format !== "time" && whole.includes(":")) return NaN;
+  const units = whole.split(":").reduce((sum, part) => sum * 60 + Number(part), 0);
+  const size = Number(units + fraction.slice(0, decimals).padEnd(decimals, "0"));
+  return sign === "" || sign === "+" ? size : -size;
+}
+
+export const signed = (n, rules) => `${n < 0 ? "" : "+"}${scoreText(n, rules)}`;
+
+/** A score in a sentence. Where less is better, it is strokes or moves rather than points. */
+export function points(n, rules) {
+  const text = scoreText(n, rules);
+  if (rules.format === "time" || rules.order === "asc") return text;
+  return `${text} ${text === "1" ? "point" : "points"}`;
+}
 
 export function duration(ms) {
   const s = Math.max(0, Math.round(ms / 1000));
@@ -30,6 +66,14 @@ export function visible(name) {
   if (/[\p{L}\p{N}\p{P}\p{S}]/u.test(name)) return name;
   const hex = (c) => c.codePointAt(0).toString(16).toUpperCase().padStart(4, "0");
   return [...name].map((c) => `U+${hex(c)}`).join(" ");
+}
+
+/** What a row is called: `metadata.name` if that is a text, else the player. */
+export function nameOf({ player, metadata }) {
+  if (player === null) return "(erased)";
+  const given = typeof metadata?.name === "string" ? metadata.name : "";
+  const line = given.replace(/[\p{Cc}\p{Zl}\p{Zp}]/gu, " ").trim();
+  return visible([...line].slice(0, NAME_LENGTH_MAX).join("") || player);
 }
 
 export function setText(element, text) {

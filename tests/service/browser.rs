@@ -8,6 +8,7 @@
 //! picture if a test fails; with `LEADERBOARD_PICTURES=1` there are many.
 
 use std::path::Path;
+use std::sync::atomic::{AtomicU32, Ordering};
 
 use chrome::{Chrome, ChromePaths};
 use launcher::Launcher;
@@ -57,6 +58,9 @@ pub(crate) fn trials() -> Vec<Trial> {
         }),
         trial("season_has_separate_ranking", |page, cluster| {
             Box::pin(season_has_separate_ranking(page, cluster))
+        }),
+        trial("race_shows_times_display_names_and_sealed_season", |page, cluster| {
+            Box::pin(race_shows_times_display_names_and_sealed_season(page, cluster))
         }),
         trial("file_import_adds_scores_and_reports_bad_rows", |page, cluster| {
             Box::pin(file_import_adds_scores_and_reports_bad_rows(page, cluster))
@@ -261,6 +265,66 @@ async fn season_has_separate_ranking(page: &Page, cluster: &mut Cluster) -> Resu
     page.wait_for("#rows > [data-player=alice][data-rank='1'][data-score='4']").await?;
     page.go_back().await?;
     page.wait_for("#rows[data-state=live] > [data-player=alice][data-score='14']").await
+}
+
+/// A race from its first lap to its seal, on one page that is never reloaded.
+async fn race_shows_times_display_names_and_sealed_season(
+    page: &Page,
+    cluster: &mut Cluster,
+) -> Result<()> {
+    let others = Client::new();
+    let writes = AtomicU32::new(0);
+    let write = async |method: &str, path: &str, body: serde_json::Value| -> Result<()> {
+        let key = writes.fetch_add(1, Ordering::Relaxed).to_string();
+        let (status, answer) =
+            others.write(cluster.address(), method, &format!("/v1/{path}"), &key, &body).await?;
+        if status.is_success() { Ok(()) } else { Err(format!("{method} {path}: {answer}").into()) }
+    };
+    let rules = json!({
+        "order": "asc", "format": "time", "decimals": 3, "season": "Spring",
+        "windows": ["day", "week", "month"],
+    });
+    write("PUT", "boards/race", rules).await?;
+    let markup = "<b>Ann</b>";
+    for (player, score, name) in
+        [("u1", 69_000, json!(markup)), ("u2", 70_500, json!(7)), ("u3", 3_723_004, json!("Cy"))]
+    {
+        let lap = json!({ "player": player, "score": score, "metadata": { "name": name } });
+        write("POST", "boards/race/scores", lap).await?;
+    }
+    page.open(&format!("{}?board=race&season=current", cluster.url())).await?;
+    page.wait_for_text("label[for=score]", "Time").await?;
+    page.wait_for("#seasons a[href$='=day'] + a[href$='=week'] + a[href$='=month']").await?;
+    page.add_score("bea", "1:71").await?;
+    page.wait_for_text("#form-error", "Write a time like 1:11.255").await?;
+    page.add_score("bea", "1:11.25").await?;
+    page.wait_for("#rows > [data-player=bea][data-score='71250']").await?;
+    page.wait_for_text("#rows > [data-player=u3] .score", "1:02:03.004").await?;
+    let renamed = json!({ "score": 3_723_004, "metadata": { "name": "Cyril" } });
+    write("PUT", "boards/race/players/u3?season=Spring", renamed).await?;
+    page.wait_for_text("#rows > [data-player=u3] .name", "Cyril").await?;
+    page.expect_players(&[markup, "u2", "bea", "Cyril"]).await?;
+    page.check_screen_sizes("race").await?;
+    page.find_player("Cyril").await?;
+    page.wait_for("#found[data-player=u3][data-rank='4']").await?;
+
+    write("PATCH", "boards/race", json!({ "season": "Summer" })).await?;
+    page.wait_for("#empty:not([hidden])").await?;
+    page.wait_for("#seasons [aria-current][title=Summer]").await?;
+    // No season follows, so the page stays with the one that has ended.
+    write("POST", "boards/race/seasons/Summer:end", json!({})).await?;
+    page.wait_for("#add[hidden]").await?;
+    page.click("#seasons option[value$=Spring]").await?;
+    page.wait_for_text("#extent", "4 players · ended").await?;
+    write("POST", "boards/race/seasons/Spring:seal", json!({})).await?;
+    for player in ["u2", "bea"] {
+        write("DELETE", &format!("players/{player}"), json!({})).await?;
+    }
+    page.wait_for("#rows > [data-erased][data-rank='2'] + [data-erased][data-rank='3']").await?;
+    page.wait_for_text("#extent", "4 players · sealed").await?;
+    page.wait_for("#neighbours > [data-erased] + [data-erased]").await?;
+    page.wait_for("#add[hidden]").await?;
+    page.check_screen_sizes("sealed").await
 }
 
 /// Scores come from a file, bad rows are told, and the ranking is downloaded.
