@@ -107,6 +107,10 @@ pub(crate) async fn seasons(args: &SeasonsArgs) -> Result<(), Failure> {
         SeasonsCommand::Seal { which, .. } => (which, "seal", "is sealed"),
         SeasonsCommand::Reopen(which) => (which, "reopen", "is open"),
     };
+    // Nodes take no alias for a change: it could mean another season when the request is repeated.
+    let top = format!("{}/top?n=1&season={}", board_path(board), percent_encode(season));
+    let season: &String =
+        &from_json(client.request(&Method::GET, &top, None, None).await?["season"].take())?;
     if matches!(args.what, SeasonsCommand::Seal { yes: false, .. }) {
         confirm(season, &format!("This seals {season}: nobody can ever correct or reopen it."))?;
     }
