@@ -23,19 +23,16 @@ use leaderboard_app_tools::launcher::ClusterArgs;
 use leaderboard_app_tools::offline::certs::{CertsArgs, CertsError};
 use leaderboard_app_tools::offline::log::LogArgs;
 use leaderboard_app_tools::offline::{certs, log};
-use leaderboard_app_tools::{ClientCommand, exit, launcher};
+use leaderboard_app_tools::process::{open_files, shutdown};
+use leaderboard_app_tools::{ClientCommand, config_file, exit, launcher};
 use raft_grpc::Fatal;
 use tracing_subscriber::EnvFilter;
 
 use crate::node::{self, NodeError, NodeOptions};
 
-mod config_file;
 mod embedded;
 mod generated;
-mod log_lines;
 mod lone_node;
-mod open_files;
-mod shutdown;
 #[cfg(test)]
 mod tests;
 mod variables;
@@ -43,7 +40,7 @@ mod variables;
 #[doc(hidden)]
 pub use embedded::{Embedded, run_embedded};
 use generated::{CompletionsArgs, ManArgs};
-use log_lines::LogWriter;
+use leaderboard_app_tools::process::log_lines::LogWriter;
 
 /// A leaderboard replicated with Raft
 #[derive(Debug, Parser)]

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use bytes::BufMut;
 use raft_state_machine::{LogIndex, Timestamp};
 
+use crate::bans::Bans;
 use crate::encoding::codec;
 use crate::encoding::digest::Digest;
 use crate::extra_rules::{ExtraRules, ExtraRulesChange};
@@ -67,8 +68,9 @@ pub(crate) struct BoardState {
     /// as the releases that wrote its log did.
     pub(crate) extension: Option<Extension>,
     next_end: Timestamp,
-    /// A season with players has opened again, and may have banned ones. Only saves work.
-    has_reopened: bool,
+    /// A season with players has opened again, and may have banned ones. Snapshots lack this, so
+    /// the same entry must call [`BoardState::remove_banned`].
+    pub(crate) has_reopened: bool,
 }
 
 impl BoardState {
@@ -220,8 +222,15 @@ impl BoardState {
 
     /// Ends the seasons whose time is over, and keeps the changes of the open rankings by this entry
     /// and all later ones in `recent`.
-    pub(crate) fn prepare_for_entry(&mut self, recent: &Arc<RecentChanges>, by: ApplyContext) {
+    pub(crate) fn prepare_for_entry(
+        &mut self,
+        recent: &Arc<RecentChanges>,
+        names: &Names,
+        bans: &Bans,
+        by: ApplyContext,
+    ) {
         self.roll_over_seasons(by);
+        self.remove_banned(names, bans, by);
         self.all_time.attach_history(recent, by.index);
         for season in &mut self.open {
             season.standings.attach_history(recent, by.index);

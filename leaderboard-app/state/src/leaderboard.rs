@@ -246,7 +246,7 @@ impl Leaderboard {
         by: ApplyContext,
     ) -> Result<(&mut BoardState, &mut Names, &Bans), Outcome> {
         let board = self.boards.get_mut(board).ok_or(Outcome::UnknownBoard)?;
-        board.prepare_for_entry(&self.recent, by);
+        board.prepare_for_entry(&self.recent, &self.names, &self.bans, by);
         Ok((board, &mut self.names, &self.bans))
     }
 
@@ -423,6 +423,7 @@ impl Leaderboard {
                 self.collector.request_collection();
                 for board in self.boards.values_mut() {
                     board.roll_over_seasons(by);
+                    board.remove_banned(&self.names, &self.bans, by);
                 }
                 Outcome::BoardChanged
             }
@@ -536,7 +537,7 @@ impl Leaderboard {
         let concerned = |name: &BoardId| board.is_none_or(|board| board == name.as_str());
         let boards = self.boards.iter_mut().filter(|(name, _)| concerned(name));
         let boards = boards.filter_map(|(_, board)| {
-            board.prepare_for_entry(&self.recent, by);
+            board.prepare_for_entry(&self.recent, &self.names, &self.bans, by);
             number.filter(|number| board.erase_player(&mut self.names, (*number, player), by))
         });
         match boards.count() as u64 {
@@ -564,7 +565,7 @@ impl Leaderboard {
         }
         let new = self.names.intern(to);
         for board in self.boards.values_mut() {
-            board.prepare_for_entry(&self.recent, by);
+            board.prepare_for_entry(&self.recent, &self.names, &self.bans, by);
             board.rename_player((from, player), (new, to), by);
         }
         Outcome::PlayerRenamed { boards }

@@ -26,17 +26,11 @@ struct SoloCluster {
 
 impl SoloCluster {
     async fn start() -> Self {
-        Self::advertising(None).await
-    }
-
-    async fn advertising(address: Option<SocketAddr>) -> Self {
         let (id, local) = (NodeId::new(1).unwrap(), unique_loopback());
         let directory = tempfile::tempdir().unwrap();
         let peers = BTreeMap::from([(id, SocketAddr::new(local.ip(), 1).to_string())]);
         let raft = NodeConfig::new("twin", id, directory.path(), local, peers);
-        let mut settings = NodeSettings::new(raft, local);
-        settings.advertise_http = address.map(|address| address.to_string());
-        let node = Node::start(settings).await.unwrap();
+        let node = Node::start(NodeSettings::new(raft, local)).await.unwrap();
         wait_until("a leader", || node.raft().leader().is_some()).await;
         wait_until("an id", || node.raft().status().cluster_id.is_some()).await;
         Self { node, _directory: directory }
@@ -111,28 +105,6 @@ async fn foreign_node_gets_no_writes_and_is_flagged() {
     let overview = front.get("/lb/cluster").await.json();
     assert_eq!(overview["nodes"][0]["cluster"], Value::Null);
     assert_eq!(overview["nodes"][1]["cluster"]["cluster_id"], overview["balancer"]["cluster_id"]);
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn majority_of_stale_names_does_not_switch_cluster() {
-    let other = SoloCluster::start().await;
-    let addresses = [TcpProxy::start(&other).await];
-    let own = SoloCluster::advertising(Some(addresses[0].0)).await;
-    addresses[0].retarget(Some(&own));
-    let front = start_balancer(&addresses).await;
-    assert_eq!(post_vote(&front).await, 200);
-
-    addresses[0].retarget(Some(&other));
-    let vote = || front.post("/add_vote?player=a", "");
-    for _ in 0..3 {
-        assert!(vote().await.status.is_server_error());
-    }
-    assert_eq!((foreign_flags(&front).await, other.applied_votes()), (vec![true], 0));
-
-    let restored = SoloCluster::advertising(Some(addresses[0].0)).await;
-    addresses[0].retarget(Some(&restored));
-    with_timeout("a vote", async { while post_vote(&front).await != 200 {} }).await;
-    assert!(restored.applied_votes() > 0);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -194,7 +194,12 @@ async fn token_submits_only_for_its_player() {
     let form = [("content-type", "application/x-www-form-urlencoded")];
     for at in service.endpoints() {
         for (player, status) in [("alice", 200), ("bob", 403), ("Alice", 403)] {
-            let batch = format!(r#"{{"scores":[{},{}]}}"#, score("alice"), score(player));
+            let batch = format!(r#"{{"scores":[{}]}}"#, score(player));
+            let two = format!(r#"{{"scores":[{},{}]}}"#, score("alice"), score(player));
+            assert_eq!(
+                at.send(&format!("POST {SCORES}"), &token("alice"), &[], &two).await.status,
+                403
+            );
             for (line, headers, body) in [
                 (format!("POST {SCORES}"), &[][..], score(player)),
                 (format!("POST {SCORES}"), &[], batch),
@@ -390,6 +395,11 @@ async fn node_without_api_keys_checks_or_rejects_tokens() {
     let [_, balancer] = service.endpoints();
     assert_eq!(balancer.submit(&token("alice"), "bob").await.status, 403);
     assert_eq!(balancer.submit(&token("alice"), "alice").await.status, 200);
+    let dropped = [("connection", "authorization")];
+    assert_eq!(
+        balancer.send("POST /add_vote?player=bob", &token("alice"), &dropped, "").await.status,
+        401
+    );
 }
 
 #[tokio::test]

@@ -94,9 +94,16 @@ impl Node {
     }
 
     pub(crate) fn set_claim(&self, claim: ClusterClaim) {
-        self.was_advertised
-            .fetch_or(claim.advertises(&self.address) == Some(true), Ordering::Relaxed);
+        if claim.advertises(&self.address) == Some(true) {
+            self.mark_advertised();
+        }
         *self.claim() = claim;
+    }
+
+    /// Only for a name: whoever reuses an IP address may advertise it too.
+    pub(crate) fn mark_advertised(&self) {
+        let is_name = self.address.authority().as_str().parse::<std::net::SocketAddr>().is_err();
+        self.was_advertised.store(is_name, Ordering::Relaxed);
     }
 
     /// Whether a stale name leads to a machine that has reused the IP address of an earlier node.

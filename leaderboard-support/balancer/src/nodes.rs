@@ -119,6 +119,7 @@ impl Nodes {
         id: &HeaderValue,
         is_member: impl Fn(&NodeAddress) -> bool,
     ) {
+        self.all().iter().filter(|it| is_member(it.address())).for_each(|it| it.mark_advertised());
         self.update_served_cluster(|node| match node.claim().clone() {
             ClusterClaim::Nothing if is_member(node.address()) => {
                 ClusterClaim::Id(id.clone(), None)
@@ -227,6 +228,23 @@ mod tests {
         let address = |port: u16| format!("127.0.0.1:{}", 9000 + port).parse().unwrap();
         let connector = Connector::new(Duration::ZERO, None);
         Nodes::new(&(0..count).map(address).collect::<Vec<_>>(), &connector, Duration::ZERO)
+    }
+
+    #[test]
+    fn stale_name_does_not_switch_cluster() {
+        for (listed, is_stranger_followed) in [("a:1", false), ("10.0.0.1:1", true)] {
+            let connector = Connector::new(Duration::ZERO, None);
+            let nodes = Nodes::new(&[listed.parse().unwrap()], &connector, Duration::ZERO);
+            let is_followed = |id, advertised: &str| {
+                let id = HeaderValue::from_static(id);
+                let claim = ClusterClaim::Id(id.clone(), advertised.parse().ok());
+                nodes.observe_claim(&nodes.all()[0], claim);
+                nodes.cluster_id() == Some(id)
+            };
+            assert!(is_followed("own", listed));
+            assert_eq!(is_followed("stranger", "b:1"), is_stranger_followed);
+            assert!(is_followed("restored", listed));
+        }
     }
 
     fn first_choices(nodes: &Nodes, rounds: usize) -> Vec<String> {

@@ -245,7 +245,8 @@ impl Guard {
         required: Requirement<'_>,
     ) -> Result<Option<Arc<PlayerToken>>, Denial> {
         // Only nodes read the players in a body. One that ignored the token would let it submit for all.
-        if self.tokens.is_none() && headers.contains_key(PLAYER_TOKEN_REQUIRED) {
+        let needs_token = headers.contains_key(PLAYER_TOKEN_REQUIRED);
+        if needs_token && self.tokens.is_none() {
             return Err(Denial::InvalidToken("cannot be checked: the node needs --token-keys too"));
         }
         if self.is_unrestricted() {
@@ -258,6 +259,8 @@ impl Guard {
         let Some(scope) = required.scope else { return Ok(None) };
         let is_public = self.public_rankings && required.reads_rankings;
         match principal {
+            // A client can have the balancer drop the token as a hop-by-hop header.
+            Err(denial) if needs_token => Err(denial),
             Ok(Principal::Key(key)) if key.scope < scope => Err(Denial::NeedsScope(scope)),
             Ok(Principal::Key(_)) => Ok(None),
             Ok(Principal::Player(token)) if is_public => Ok(Some(token)),

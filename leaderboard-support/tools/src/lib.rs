@@ -7,19 +7,21 @@
 //! | [`offline`] | commands for files: logs and certificates |
 //! | [`launcher`] | `leaderboard cluster`, which supervises a cluster's processes on one machine |
 //! | [`output`], [`exit`] | what commands print, and their exit codes |
-//! | [`peers`], [`data_home`] | options that the tools share with a node |
+//! | [`config_file`], [`peers`], [`data_home`], [`process`] | options and set-up that the tools share with the servers |
 //!
 //! `leaderboard-app` re-exports the stable API. The rest is public for that crate alone.
 
 mod admin;
 mod client;
 mod command;
+pub mod config_file;
 pub mod data_home;
 pub mod exit;
 pub mod launcher;
 pub mod offline;
 pub mod output;
 pub mod peers;
+pub mod process;
 mod scores;
 
 pub use command::ClientCommand;

@@ -93,7 +93,7 @@ impl Leaderboard {
         let mut boards = 0;
         // Also for an unknown name: nodes differ in the unused names that they still have.
         for board in self.boards.values_mut() {
-            board.prepare_for_entry(&self.recent, by);
+            board.prepare_for_entry(&self.recent, &self.names, &self.bans, by);
             boards +=
                 u64::from(number.is_some_and(|it| board.remove_from_open_rankings(it, player, by)));
         }

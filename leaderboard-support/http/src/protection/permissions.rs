@@ -40,8 +40,12 @@ impl PlayerToken {
     /// Names are not normalised here: two spellings may be two accounts of the game.
     pub fn authorize_players<'a>(
         &self,
-        mut players: impl Iterator<Item = &'a str>,
+        mut players: impl ExactSizeIterator<Item = &'a str>,
     ) -> Result<(), Denial> {
+        // A batch would multiply the rate limit and `submission_bounds`, and push out others' keys.
+        if players.len() > 1 {
+            return Err(Denial::TokenForbids("submits one score in each request"));
+        }
         match players.all(|player| player == self.player()) {
             true => Ok(()),
             false => Err(Denial::TokenForbids(

@@ -148,7 +148,7 @@ pub(crate) async fn boards(args: &BoardsArgs) -> Result<(), Failure> {
             let mut rules = rules.to_json()?;
             if let (Some(like), Value::Object(rules)) = (like, &mut rules) {
                 let other = client.request(&Method::GET, &board_path(like), None, None).await?;
-                for (name, rule) in from_json::<Map<String, Value>>(other)? {
+                for (name, rule) in from_json::<serde_json::Map<String, Value>>(other)? {
                     if !["board", "players", "created_index"].contains(&&*name) {
                         rules.entry(name).or_insert(rule);
                     }

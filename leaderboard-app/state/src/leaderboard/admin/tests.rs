@@ -37,6 +37,7 @@ impl Game {
         let mut twin = Leaderboard::from_snapshot(&self.state.to_snapshot()).unwrap();
         let reply = self.state.apply(&entry);
         assert_eq!(twin.apply(&entry), reply);
+        assert!(self.state.boards.values().all(|board| !board.has_reopened));
         assert_eq!(twin.to_snapshot(), self.state.to_snapshot());
         reply
     }
@@ -251,6 +252,19 @@ fn calendar_moved_back_reopens_no_ended_season() {
         game.set(RulesChange::default(), offset(minutes));
         assert_eq!(game.seasons(), "2026-12-27* 2026-12-26");
     }
+}
+
+#[test]
+fn day_that_the_calendar_reopens_has_no_banned_player() {
+    let offset = |minutes| ExtraRulesChange { utc_offset_minutes: Some(minutes), ..no_extra() };
+    let mut game = Game::new(windows(&[Window::Day]), offset(540));
+    game.wait(16 * HOUR);
+    game.submit("cheat", 1);
+    game.set(windows(&[]), no_extra());
+    game.admin(&AdminChange::Ban { player: "cheat" }, None);
+    game.set(windows(&[Window::Day]), offset(0));
+    game.wait(8 * HOUR);
+    assert_eq!((&*game.seasons(), game.rows("day")), ("2026-12-27* 2026-12-26", vec![]));
 }
 
 #[test]

@@ -6,6 +6,9 @@ use std::sync::{Condvar, Mutex, MutexGuard, Once, PoisonError};
 use std::thread;
 use std::time::Duration;
 
+/// Log filters depend on this name.
+const LOG_TARGET: &str = "leaderboard_app::cli::log_lines";
+
 /// Maximum bytes that wait to be written. Further lines are lost.
 const WAITING_BYTES_MAX: usize = 1 << 20;
 
@@ -25,11 +28,11 @@ struct Queue {
 
 /// Accepts whole lines, and never fails.
 #[derive(Clone, Copy)]
-pub(super) struct LogWriter;
+pub struct LogWriter;
 
 impl LogWriter {
     /// The writer. The first call starts its thread.
-    pub(super) fn start() -> Self {
+    pub fn start() -> Self {
         static STARTED: Once = Once::new();
         STARTED.call_once(|| {
             // If no thread can start, the runtime, which needs some too, does not start either.
@@ -39,7 +42,7 @@ impl LogWriter {
     }
 
     /// Waits until all lines are written, but not for ever.
-    pub(super) fn flush() {
+    pub fn flush() {
         let is_busy = |queue: &mut Queue| queue.writes || !queue.waiting.is_empty();
         drop(CHANGED.wait_timeout_while(lock_queue(), FLUSH_TIMEOUT, is_busy));
     }
@@ -73,7 +76,7 @@ fn write_lines() {
         // There is no other place to report an error.
         let _ = io::stderr().write_all(&lines);
         if lost > 0 {
-            tracing::warn!(lost, "log lines were dropped, because they were read too slowly");
+            tracing::warn!(target: LOG_TARGET, lost, "log lines were dropped, because they were read too slowly");
         }
         lock_queue().writes = false;
         CHANGED.notify_all();

@@ -14,7 +14,7 @@ mod paths;
 
 /// The configuration file that the arguments or the environment name, if any. Other mistakes in the
 /// arguments are ignored here.
-pub(super) fn find_config_path(command: &Command, args: &[OsString]) -> Option<PathBuf> {
+pub fn find_config_path(command: &Command, args: &[OsString]) -> Option<PathBuf> {
     let matches = command.clone().ignore_errors(true).try_get_matches_from(args).ok()?;
     let innermost = matches.subcommand().map_or(&matches, |(_, matches)| matches);
     innermost.try_get_one::<PathBuf>("config").ok().flatten().cloned()
@@ -24,7 +24,7 @@ pub(super) fn find_config_path(command: &Command, args: &[OsString]) -> Option<P
 ///
 /// # Errors
 /// If the file cannot be read, is not TOML, has a key that no option has, or an ambiguous path.
-pub(super) fn with_file_defaults(
+pub fn with_file_defaults(
     mut command: Command,
     path: &Path,
     args: &[OsString],

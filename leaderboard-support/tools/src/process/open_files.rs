@@ -2,6 +2,9 @@
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
+/// Log filters depend on this name.
+const LOG_TARGET: &str = "leaderboard_app::cli::open_files";
+
 /// Open files besides the connections of clients: connections to other nodes, and files.
 const OTHERS: u64 = 256;
 
@@ -10,7 +13,7 @@ const MACOS_MAX: u64 = 10_240;
 
 /// Raises the limit as far as the system allows. The usual limit, 1,024, is for programs that still
 /// use `select`; with it, many clients would keep a balancer from reaching its nodes.
-pub(super) fn raise_limit() {
+pub fn raise_limit() {
     let Rlimit { maximum, .. } = getrlimit(Resource::Nofile);
     // Some systems have no maximum, but refuse to remove the limit. Then the old one stays.
     let current = if cfg!(target_os = "macos") {
@@ -23,14 +26,14 @@ pub(super) fn raise_limit() {
 
 /// Raises the limit, and lowers `connections_max` if it is still too low for that many clients with
 /// `per_client` descriptors each.
-pub(super) fn fit_connection_limit(connections_max: &mut u32, per_client: u64) {
+pub fn fit_connection_limit(connections_max: &mut u32, per_client: u64) {
     raise_limit();
     let allowed = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
     let fitting = max_clients(allowed, per_client);
     if fitting < *connections_max {
         let wanted = u64::from(*connections_max) * per_client + OTHERS;
         tracing::warn!(
-            allowed,
+            target: LOG_TARGET, allowed,
             wanted,
             "the limit of open files is too low for {connections_max} clients: lowering \
              --connections-max to {fitting}; raise `ulimit -n` for more"

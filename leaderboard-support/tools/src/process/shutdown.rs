@@ -8,6 +8,9 @@ use tokio::sync::mpsc;
 
 use super::log_lines::LogWriter;
 
+/// Log filters depend on this name.
+const LOG_TARGET: &str = "leaderboard_app::cli::shutdown";
+
 /// Listens for signals. The future resolves at the first SIGTERM or SIGINT, and at the end of
 /// standard input if `with_stdin`. A second signal ends the process at once, with exit code 130 or
 /// 143.
@@ -18,9 +21,7 @@ use super::log_lines::LogWriter;
 ///
 /// # Errors
 /// If the system does not let this process listen for signals.
-pub(super) fn listen_for_signals(
-    with_stdin: bool,
-) -> io::Result<impl Future<Output = ()> + Send + use<>> {
+pub fn listen_for_signals(with_stdin: bool) -> io::Result<impl Future<Output = ()> + Send + use<>> {
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
     let mut hangup = signal(SignalKind::hangup())?;
@@ -40,13 +41,13 @@ pub(super) fn listen_for_signals(
                 _ = terminate.recv() => ("SIGTERM", 143),
                 _ = interrupt.recv() => ("SIGINT", 130),
                 _ = hangup.recv() => {
-                    tracing::info!("SIGHUP is ignored: SIGTERM stops this process");
+                    tracing::info!(target: LOG_TARGET, "SIGHUP is ignored: SIGTERM stops this process");
                     continue;
                 }
             };
             signals += 1;
             if signals > 1 {
-                tracing::warn!("a second signal, {name}: exiting at once");
+                tracing::warn!(target: LOG_TARGET, "a second signal, {name}: exiting at once");
                 LogWriter::flush();
                 std::process::exit(exit_code);
             }
@@ -55,7 +56,7 @@ pub(super) fn listen_for_signals(
     });
     Ok(async move {
         match first.recv().await {
-            Some(why) => tracing::info!("stopping because of {why}"),
+            Some(why) => tracing::info!(target: LOG_TARGET, "stopping because of {why}"),
             // The task that listens runs as long as the runtime.
             None => std::future::pending().await,
         }
